@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use broker_core::cluster_state::{RetainedLimits, SnapshotError as StateSnapshotError};
-use broker_core::durable_sessions::SessionLimits;
+use broker_core::durable_sessions::{SESSIONS_AT_ONCE, SessionLimits};
 use openraft::{Config, SnapshotPolicy};
 
 use crate::storage::{DataDirectoryError, LogError, SnapshotError};
@@ -51,6 +51,8 @@ pub struct MetaTiming {
     /// How often the leader looks for wills that are due, expired sessions, and sessions whose
     /// broker has gone.
     pub session_interval: Duration,
+    /// The most sessions that one step serves. All members must agree, so only simulations change it.
+    pub sessions_at_once: u64,
     /// How often the leader looks whether all members know the next feature level.
     pub feature_interval: Duration,
 }
@@ -65,6 +67,7 @@ impl Default for MetaTiming {
             kept_entries: 1000,
             expiry_interval: Duration::from_secs(10),
             session_interval: Duration::from_millis(500),
+            sessions_at_once: SESSIONS_AT_ONCE,
             feature_interval: Duration::from_secs(1),
         }
     }

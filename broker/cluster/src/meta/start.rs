@@ -113,8 +113,10 @@ impl<E: Environment> MetaGroup<E> {
         let log = LogStore::open(writer.clone(), group, &recovered).map_err(failed)?;
         let this = links.node_id();
         let kept: Arc<dyn MessageStore> = Arc::new(messages.clone());
-        let (state, incoming) =
-            (ClusterState::new(seed, kept), IncomingSnapshots::new(snapshots.clone()));
+        let (state, incoming) = (
+            ClusterState::sliced(seed, kept, config.timing.sessions_at_once),
+            IncomingSnapshots::new(snapshots.clone()),
+        );
         let machine = StateMachine::open(snapshots, group, (this, start), state).map_err(failed)?;
         let first = recovered.purged.as_ref().map_or(0, |(purged, _)| purged + 1);
         let applied = machine.applied_index();
@@ -209,7 +211,7 @@ impl<E: Environment> MetaGroup<E> {
             raft.clone(),
             self.links.clone(),
             clock,
-            machine.sessions(),
+            machine.clone(),
             self.session_proposer.clone(),
             timing.session_interval,
         ));

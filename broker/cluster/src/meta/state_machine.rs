@@ -9,9 +9,10 @@ use std::io;
 use std::sync::{Arc, Mutex};
 
 use broker_core::cluster_state::{
-    ClusterState, Effect, FEATURE_LEVEL_FIRST, RetainedStore, SharedSecret, StateSnapshot,
+    ClusterState, Effect, FEATURE_LEVEL_FIRST, PreparedState, RetainedStore, SharedSecret,
+    StateSnapshot,
 };
-use broker_core::durable_sessions::SessionStore;
+use broker_core::durable_sessions::{Aftermath, Garbage, SessionStore};
 use broker_core::types::NodeId;
 use broker_policy::Policy;
 use broker_records::audit::Trail;
@@ -28,7 +29,7 @@ use super::snapshot_builder::SnapshotBuilder;
 use super::type_config::{
     BatchOutcome, LogId, MemberNode, Snapshot, SnapshotMeta, StoredMembership, TypeConfig,
 };
-use crate::environment::{Environment, Process, SnapshotStorage};
+use crate::environment::{Environment, Process, SnapshotStorage, spawn};
 use crate::storage::{GroupId, SnapshotContent, SnapshotFile};
 use broker_process::sync::lock;
 
@@ -122,7 +123,7 @@ impl<E: Environment> StateMachine<E> {
         if let Some(SnapshotFile { meta, content }) = found {
             let meta: SnapshotMeta = decode("snapshot meta", &meta)?;
             let state = StateSnapshot::read(content.range()).map_err(io::Error::other)?;
-            machine.install(Snapshot { meta, snapshot: content }, state);
+            machine.install(Snapshot { meta, snapshot: content }, state.prepare(&machine.sessions));
         }
         Ok(machine)
     }
@@ -220,10 +221,11 @@ impl<E: Environment> StateMachine<E> {
         lock(&self.inner).growth.is_snapshot_being_made = false;
     }
 
-    fn install(&self, snapshot: Snapshot, state: StateSnapshot) {
+    /// Returns the earlier state.
+    fn install(&self, snapshot: Snapshot, state: PreparedState) -> Garbage {
         let meta = &snapshot.meta;
         let mut inner = lock(&self.inner);
-        inner.state.install(state);
+        let earlier = inner.state.swap(state);
         inner.applied = meta.last_log_id;
         inner.membership = meta.last_membership.clone();
         inner.growth = Growth {
@@ -238,6 +240,7 @@ impl<E: Environment> StateMachine<E> {
         self.trail.send_replace(inner.state.trail().clone());
         self.events.everything();
         self.applied.set(inner.applied.map_or(0, |applied| applied.index));
+        earlier
     }
 
     fn announce_policy(&self, inner: &Inner) {
@@ -338,6 +341,14 @@ impl<E: Environment> RaftStateMachine<TypeConfig<E>> for StateMachine<E> {
             if let Some(responder) = responder {
                 responder.send(outcome);
             }
+            let Aftermath { needs_pause, garbage } = self.sessions.aftermath();
+            if !garbage.is_empty() {
+                drop_elsewhere::<E>(garbage);
+            }
+            // A follower that lags gets many slices at once.
+            if needs_pause {
+                tokio::task::yield_now().await;
+            }
         }
         Ok(())
     }
@@ -363,19 +374,29 @@ impl<E: Environment> RaftStateMachine<TypeConfig<E>> for StateMachine<E> {
     ) -> io::Result<()> {
         let snapshot = Snapshot { meta: meta.clone(), snapshot: content.clone() };
         let _file = self.file.lock().await;
+        let sessions = self.sessions();
         let state = E::blocking(move || {
             let state = StateSnapshot::read(content.range()).map_err(io::Error::other)?;
             content.replace_earlier().map_err(io::Error::other)?;
-            Ok(state)
+            Ok(state.prepare(&sessions))
         })
         .await?;
-        self.install(snapshot, state);
+        drop_elsewhere::<E>(self.install(snapshot, state));
         Ok(())
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         Ok(lock(&self.inner).snapshot.clone())
     }
+}
+
+/// Frees something large on another thread.
+pub(super) fn drop_elsewhere<E: Environment>(garbage: impl Send + 'static) {
+    let free = move || {
+        drop(garbage);
+        Ok(())
+    };
+    spawn::<E>(async move { drop(E::blocking(free).await) });
 }
 
 /// An error as what the disk said, where it was the disk.

@@ -1,6 +1,7 @@
 //! What a node does for the meta group from time to time. Layer: beside the group's handle.
 
 use std::collections::BTreeMap;
+use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,12 +11,12 @@ use broker_core::cluster_state::{
 use broker_core::durable_sessions::{Operation, SessionStore};
 use broker_core::types::NodeId;
 use openraft::async_runtime::WatchReceiver;
-use openraft::{AsyncRuntime, ServerState};
+use openraft::{AsyncRuntime, Instant, ServerState};
 use tokio::sync::watch;
 
 use super::Leadership;
 use super::log_store::LogStore;
-use super::proposals::ProposalQueue;
+use super::proposals::{InstantOf, ProposalQueue};
 use super::sessions::SessionProposer;
 use super::state_machine::{Growth, StateMachine};
 use super::type_config::Raft;
@@ -214,20 +215,30 @@ const SESSIONS_AT_ONCE_MAX: u32 = 1_000;
 /// Looks at which a node has no link, after which its clients' sessions count as left.
 const LOOKS_GONE: u32 = 10;
 
+/// Longest wait for a worker to route the wills of a slice.
+const ROUTING_MAX: Duration = Duration::from_secs(1);
+
 /// Wills whose delay is over, sessions that have expired, sessions whose broker has gone without a
 /// word: the leader sees to them for all, with its own clock.
 pub(super) async fn keep_sessions<E: Environment>(
     raft: Raft<E>,
     links: E::Links,
     clock: E::Clock,
-    sessions: Arc<SessionStore>,
+    machine: StateMachine<E>,
     proposer: SessionProposer<E>,
     every: Duration,
 ) {
     let (mut silent, mut metrics) = (BTreeMap::new(), raft.metrics());
-    let mut pause = every;
+    let (sessions, events) = (machine.sessions(), machine.session_events());
+    let (mut pause, mut looked_at) = (every, InstantOf::<E>::now());
     loop {
-        E::Runtime::sleep(pause).await;
+        if !pause.is_zero() {
+            tokio::select! {
+                biased;
+                () = poll_fn(|it| sessions.poll_unfinished(it)), if raft.is_leader() => {}
+                () = E::Runtime::sleep(pause) => {}
+            }
+        }
         pause = every;
         if metrics.borrow_watched().running_state.is_err() {
             return;
@@ -242,9 +253,13 @@ pub(super) async fn keep_sessions<E: Environment>(
             let expire = Operation::Expire { sessions_max: SESSIONS_AT_ONCE_MAX };
             let _ = expire.encode(&mut operations);
         }
-        for (node, start) in gone::<E>(&sessions, &links, &mut silent) {
-            tracing::info!(node_id = %node, "a broker has gone: its clients' sessions are left");
-            let _ = Operation::NodeGone { node, start }.encode(&mut operations);
+        // Slices follow each other within milliseconds, which must not count as looks.
+        if looked_at.elapsed() >= every {
+            looked_at = InstantOf::<E>::now();
+            for (node, start) in gone::<E>(&sessions, &links, &mut silent) {
+                tracing::info!(node_id = %node, "a broker has gone: its clients' sessions are left");
+                let _ = Operation::NodeGone { node, start }.encode(&mut operations);
+            }
         }
         if operations.is_empty() {
             // What is due next follows from the log, unless another broker may be gone.
@@ -261,10 +276,15 @@ pub(super) async fn keep_sessions<E: Environment>(
         match proposer.propose(now, operations.into(), false).await {
             // More than one command looks at: delayed messages are not to wait for the next turn.
             Ok(_) if sessions.next_due().is_some_and(|at| at <= now) => {
+                let _ = E::Runtime::timeout(ROUTING_MAX, events.routed()).await;
                 pause = Duration::ZERO;
             }
             Ok(_) => {}
-            Err(error) => tracing::debug!(%error, "due sessions were not looked at"),
+            Err(error) => {
+                tracing::debug!(%error, "due sessions were not looked at");
+                E::Runtime::sleep(every).await;
+                pause = Duration::ZERO;
+            }
         }
     }
 }

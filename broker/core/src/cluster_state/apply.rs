@@ -97,7 +97,15 @@ impl ClusterState {
     /// The state that all begins with; seed and messages are as at [`SessionStore::new`].
     #[must_use]
     pub fn new(seed: u64, messages: Arc<dyn MessageStore>) -> Self {
-        Self { sessions: Arc::new(SessionStore::new(seed, messages)), ..Self::default() }
+        Self::sliced(seed, messages, durable_sessions::SESSIONS_AT_ONCE)
+    }
+
+    /// The same, with steps that serve so many sessions: at least one, and the same on all nodes.
+    #[must_use]
+    pub fn sliced(seed: u64, messages: Arc<dyn MessageStore>, at_once: u64) -> Self {
+        let mut sessions = SessionStore::new(seed, messages);
+        sessions.at_once = at_once;
+        Self { sessions: Arc::new(sessions), ..Self::default() }
     }
 
     /// Replaces the feature level, as a snapshot that is installed does.

@@ -51,6 +51,8 @@ pub enum Feature {
     LongQueues,
     /// A message to very many sessions waits in the state, and is given to them in slices.
     Broadcasts,
+    /// Very many sessions lose their broker or end in slices, and so does a very long queue.
+    Sweeps,
     /// A broker answers each part of a peer's filters, and is told when it has all. The two agree on it
     /// by the levels that they know.
     PacedFilters,
@@ -66,7 +68,7 @@ impl Feature {
             Self::OwnedRecords | Self::OutsideIdentities => 4,
             Self::Feeds => 5,
             Self::Bans | Self::SingleRemovals | Self::RetainedAuthors | Self::Verdicts => 6,
-            Self::LongQueues | Self::Broadcasts | Self::PacedFilters => 7,
+            Self::LongQueues | Self::Broadcasts | Self::Sweeps | Self::PacedFilters => 7,
         }
     }
 

@@ -24,4 +24,4 @@ pub use plain::PlainState;
 pub use records::{EditId, RecordsCommand};
 pub use retained_store::{RetainedRefusal, RetainedStore, RetainedTotals};
 pub use secret::{CLUSTER_SECRET_BYTES, ClusterSecret, SharedSecret};
-pub use snapshot::{SnapshotError, StateSnapshot};
+pub use snapshot::{PreparedState, SnapshotError, StateSnapshot};

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use broker_policy::realm::record_name;
 use broker_policy::records::Label;
 use broker_policy::records::audit::{Trail, TrailChange};
 use broker_policy::{
@@ -136,19 +135,7 @@ impl RecordsState {
         if matches!(impact, Impact::Users(users) if users.is_empty()) {
             return;
         }
-        sessions.end_sessions_of(impact, |username, client_id| {
-            let is_concerned = match impact {
-                Impact::Everyone => true,
-                Impact::Users(users) => {
-                    username.is_some_and(|username| users.contains(record_name(username)))
-                }
-            };
-            let is_deleted =
-                |name| earlier.client(name).is_some() && self.policy.client(name).is_none();
-            is_concerned
-                && (username.is_some_and(is_deleted)
-                    || self.policy.admits(username, client_id).is_err())
-        });
+        sessions.shut_out(impact, &earlier, &self.policy);
     }
 }
 

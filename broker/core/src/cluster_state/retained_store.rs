@@ -101,7 +101,7 @@ pub enum RetainedRefusal {
 }
 
 #[derive(Debug, Default)]
-struct Content {
+pub(super) struct Content {
     chunks: Chunks,
     totals: RetainedTotals,
     /// Messages that expire, by when.
@@ -156,17 +156,22 @@ impl RetainedStore {
         self.read().chunks.clone()
     }
 
-    /// Replaces everything, as a snapshot that is installed does.
-    pub(super) fn replace(&self, chunks: Chunks) {
+    /// Builds what [`Self::swap`] needs, in a pass over all messages.
+    pub(super) fn prepare(chunks: Chunks) -> Content {
         let mut content = Content::default();
         for item in chunks.values().flat_map(|chunk| chunk.iter()) {
             content.account(item);
         }
         content.chunks = chunks;
+        content
+    }
+
+    /// Replaces everything, and returns the earlier messages.
+    pub(super) fn swap(&self, mut content: Content) -> Content {
         let mut now = self.write();
         content.journal = std::mem::take(&mut now.journal);
         content.journal.forget_all();
-        *now = content;
+        std::mem::replace(&mut *now, content)
     }
 
     /// Holds the messages for a batch of changes; readers wait until it is dropped.

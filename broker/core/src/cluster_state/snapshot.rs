@@ -20,9 +20,9 @@ use serde::de::DeserializeOwned;
 use super::apply::ClusterState;
 use super::feature_level::{FEATURE_LEVEL_FIRST, FEATURE_LEVEL_MAX, Feature};
 use super::records::RecordsState;
-use super::retained_store::{Chunks, ChunksBuilder, Item};
+use super::retained_store::{Chunks, ChunksBuilder, Content, Item, RetainedStore};
 use super::secret::{CLUSTER_SECRET_BYTES, ClusterSecret};
-use crate::durable_sessions::SessionsSnapshot;
+use crate::durable_sessions::{Garbage, PreparedSessions, SessionStore, SessionsSnapshot};
 use crate::retained::RetainedMessage;
 use crate::stored::{FileRange, Placed, RangeReader, Sections, Sink};
 
@@ -40,6 +40,16 @@ pub struct StateSnapshot {
     pub(super) sessions: SessionsSnapshot,
     pub(super) secret: Option<ClusterSecret>,
     pub(super) feature_level: u16,
+}
+
+/// A snapshot with all its indexes, for [`ClusterState::swap`].
+#[derive(Debug)]
+pub struct PreparedState {
+    records: RecordsState,
+    retained: Content,
+    sessions: PreparedSessions,
+    secret: Option<ClusterSecret>,
+    feature_level: u16,
 }
 
 /// The bytes hold no state that this version can read.
@@ -92,8 +102,13 @@ impl ClusterState {
     /// Replaces the state by a snapshot's. Readers of [`ClusterState::retained`],
     /// [`ClusterState::sessions`] and [`ClusterState::secret`] go on with the same stores.
     pub fn install(&mut self, snapshot: StateSnapshot) {
-        self.retained().replace(snapshot.chunks);
-        self.sessions().install(snapshot.sessions);
+        self.swap(snapshot.prepare(self.sessions()));
+    }
+
+    /// The short second half of [`Self::install`]. It returns the earlier state.
+    pub fn swap(&mut self, snapshot: PreparedState) -> Garbage {
+        let retained = self.retained().swap(snapshot.retained);
+        let sessions = self.sessions().swap(snapshot.sessions);
         let earlier = std::mem::replace(&mut self.records, snapshot.records);
         if !Feature::OwnedRecords.is_in(snapshot.feature_level) {
             // It holds no serial. This one is above the last, and below the next log index.
@@ -103,10 +118,19 @@ impl ClusterState {
         if let Some(secret) = snapshot.secret {
             self.secret().get_or_init(|| secret);
         }
+        Box::new((earlier, retained, sessions))
     }
 }
 
 impl StateSnapshot {
+    /// The long first half of [`ClusterState::install`], for any thread. `store` is that state's.
+    #[must_use]
+    pub fn prepare(self, store: &SessionStore) -> PreparedState {
+        let Self { records, chunks, sessions, secret, feature_level } = self;
+        let (retained, sessions) = (RetainedStore::prepare(chunks), store.prepare(sessions));
+        PreparedState { records, retained, sessions, secret, feature_level }
+    }
+
     /// Writes the state. Says where messages that were in files stand now.
     ///
     /// # Errors

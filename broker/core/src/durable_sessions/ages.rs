@@ -4,11 +4,12 @@
 //! from before that end is left, it is at least as old as the sample. So ages are lower bounds,
 //! and a message costs nothing.
 
-use std::collections::BTreeMap;
+use std::collections::VecDeque;
 use std::ops::Range;
 use std::time::Duration;
 
 use super::store::SessionStore;
+use super::table::Slot;
 use super::{SHARDS, SessionKey};
 
 /// A queue gets a new mark after this part of its age. That limits the error to about a quarter,
@@ -27,18 +28,14 @@ pub struct OldestQueued {
 /// The earlier samples of all queues that are not empty.
 #[derive(Debug, Default)]
 pub struct QueueAges {
-    shards: [BTreeMap<SessionKey, History>; SHARDS],
-}
-
-/// One queue in a sample.
-struct Queue {
-    session: SessionKey,
-    is_connected: bool,
-    seqs: Range<u64>,
+    /// In the order of slots.
+    shards: [VecDeque<History>; SHARDS],
 }
 
 #[derive(Debug)]
 struct History {
+    slot: Slot,
+    session: SessionKey,
     is_connected: bool,
     /// The oldest first.
     marks: Vec<Mark>,
@@ -52,47 +49,54 @@ struct Mark {
 }
 
 impl QueueAges {
-    /// Takes a sample at `now`, the time since any fixed moment. It locks one shard at a time, and
-    /// reads each session once and no message.
+    /// Takes a sample at `now`, the time since any fixed moment. It reads each session once and no
+    /// message, in short steps.
     pub fn sample(&mut self, store: &SessionStore, now: Duration) -> OldestQueued {
         let mut oldest = OldestQueued::default();
-        for (number, known) in self.shards.iter_mut().enumerate() {
-            follow(known, queues(store, number), now, &mut oldest);
-        }
+        let mut earlier = std::mem::take(&mut self.shards);
+        store.scan(|number, slot, record| {
+            if record.messages == 0 {
+                return;
+            }
+            let (earlier, session) = (&mut earlier[number], &record.client_id);
+            while earlier.front().is_some_and(|it| it.slot < slot) {
+                earlier.pop_front();
+            }
+            let is_known =
+                earlier.front().is_some_and(|it| it.session == *session && it.slot == slot);
+            let known = if is_known { earlier.pop_front() } else { None };
+            let mut history = known.unwrap_or_else(|| History::new(slot, session.clone()));
+            history.follow(
+                record.holder.is_some(),
+                &(record.first_seq..record.next_seq()),
+                now,
+                &mut oldest,
+            );
+            self.shards[number].push_back(history);
+        });
         oldest
     }
 }
 
-fn queues(store: &SessionStore, shard: usize) -> Vec<Queue> {
-    let shard = store.shard_at(shard);
-    let waiting = shard.iter().filter(|record| record.messages > 0);
-    waiting
-        .map(|record| Queue {
-            session: record.client_id.clone(),
-            is_connected: record.holder.is_some(),
-            seqs: record.first_seq..record.next_seq(),
-        })
-        .collect()
-}
-
-fn follow(
-    known: &mut BTreeMap<SessionKey, History>,
-    queues: Vec<Queue>,
-    now: Duration,
-    oldest: &mut OldestQueued,
-) {
-    let mut before = std::mem::take(known);
-    for Queue { session, is_connected, seqs } in queues {
-        let earlier = before.remove(&session).filter(|found| found.is_connected == is_connected);
-        let mut history =
-            earlier.unwrap_or_else(|| History { is_connected, marks: Vec::with_capacity(1) });
-        let longest = if is_connected { &mut oldest.connected } else { &mut oldest.away };
-        *longest = history.age(&seqs, now).max(*longest);
-        known.insert(session, history);
-    }
-}
-
 impl History {
+    fn new(slot: Slot, session: SessionKey) -> Self {
+        Self { slot, session, is_connected: false, marks: Vec::with_capacity(1) }
+    }
+
+    fn follow(
+        &mut self,
+        is_connected: bool,
+        seqs: &Range<u64>,
+        now: Duration,
+        oldest: &mut OldestQueued,
+    ) {
+        if std::mem::replace(&mut self.is_connected, is_connected) != is_connected {
+            self.marks.clear();
+        }
+        let longest = if is_connected { &mut oldest.connected } else { &mut oldest.away };
+        *longest = self.age(seqs, now).max(*longest);
+    }
+
     fn age(&mut self, seqs: &Range<u64>, now: Duration) -> Duration {
         // A mark beyond the end belongs to an earlier session of the same client.
         self.marks.retain(|mark| seqs.start < mark.end && mark.end <= seqs.end);
@@ -115,12 +119,11 @@ mod tests {
 
     /// Samples one session once a minute. Gives the minutes of `connected` and `away`.
     fn ages(samples: impl IntoIterator<Item = (bool, Range<u64>)>) -> Vec<(u64, u64)> {
-        let mut known = BTreeMap::new();
+        let mut history = History::new(0, SessionKey::from("pump"));
         let sample = |(minute, (is_connected, seqs))| {
-            let queue = Queue { session: SessionKey::from("pump"), is_connected, seqs };
             let mut oldest = OldestQueued::default();
-            follow(&mut known, vec![queue], Duration::from_mins(minute), &mut oldest);
-            assert!(known.values().all(|history| history.marks.len() < 40));
+            history.follow(is_connected, &seqs, Duration::from_mins(minute), &mut oldest);
+            assert!(history.marks.len() < 40);
             (oldest.connected.as_secs() / 60, oldest.away.as_secs() / 60)
         };
         (0..).zip(samples).map(sample).collect()

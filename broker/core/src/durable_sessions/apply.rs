@@ -1,20 +1,19 @@
 //! Applies batches of operations. Deterministic: the outcome depends on the state and the batch.
 
-use std::sync::{Arc, MutexGuard};
-
-use broker_policy::Impact;
+use std::sync::MutexGuard;
 
 use super::applied::{ApplyContext, Ready, SessionBatchResult};
 use super::batch::{BatchOrigin, OperationOutcome, SessionBatch, SessionLimits};
 use super::control::{Control, Proposer};
-use super::index::Member;
+use super::index::Place;
 use super::leave::Farewell;
 use super::operation::{GroupForm, Operation, Pick, SessionRef};
 use super::publish::Receivers;
 use super::record::SessionRecord;
-use super::store::{SessionStore, is_indexed, is_membership};
-use super::{ALL_SHARDS, SessionKey, shard_of};
-use crate::session::{SubscriptionState, UserHash};
+use super::store::{SessionStore, is_membership};
+use super::work::MESSAGE;
+use super::{ALL_SHARDS, shard_of};
+use crate::session::SubscriptionState;
 use crate::types::Millis;
 
 /// Proposers that are remembered; the one that started first is forgotten beyond that.
@@ -47,31 +46,6 @@ impl SessionStore {
         }
         applying.end()
     }
-
-    /// Ends the sessions of users who may not act any more; their wills are dropped. It asks about the
-    /// sessions within `impact`, and perhaps about others.
-    pub fn end_sessions_of(&self, impact: &Impact, is_gone: impl Fn(Option<&str>, &str) -> bool) {
-        let users = match impact {
-            Impact::Everyone => None,
-            Impact::Users(users) => Some(UserHash::all(users.iter().map(String::as_str))),
-        };
-        for number in 0..super::SHARDS {
-            let gone: Vec<SessionKey> = {
-                let shard = self.shard_at(number);
-                let is_gone =
-                    |r: &&Arc<SessionRecord>| is_gone(r.username.as_deref(), r.client_id.as_str());
-                let asked =
-                    users.as_ref().map_or_else(|| shard.iter().collect(), |u| shard.of_users(u));
-                let gone = asked.into_iter().filter(is_gone);
-                gone.map(|record| record.client_id.clone()).collect()
-            };
-            for key in gone {
-                let mut control = self.control();
-                self.remove(&mut control, key.as_str());
-                self.publish_totals(&control);
-            }
-        }
-    }
 }
 
 /// A batch that is being applied.
@@ -95,7 +69,8 @@ impl<'a> Applying<'a> {
         limits: SessionLimits,
         context: ApplyContext<'a>,
     ) -> Self {
-        let control = store.control();
+        let mut control = store.control();
+        control.work.enter(context.log_index);
         Self {
             store,
             control,
@@ -119,7 +94,7 @@ impl<'a> Applying<'a> {
             return Some(all_stale(operations));
         }
         if known.is_some_and(|known| known < start) {
-            self.process_gone(|holder| holder.node == node && holder.start < start);
+            self.process_gone(node, start - 1);
         }
         if known != Some(start) {
             self.control.proposers.insert(node, Proposer { start, ..Proposer::default() });
@@ -146,6 +121,8 @@ impl<'a> Applying<'a> {
     fn end(mut self) -> SessionBatchResult {
         let outcomes = self.applied.outcomes.clone();
         self.control.totals.operations += outcomes.len() as u64;
+        self.control.work.total += outcomes.len() as u64 * MESSAGE;
+        self.control.wake_keeper();
         self.store.publish_totals(&self.control);
         self.control.woken.drain(..).for_each(std::task::Waker::wake);
         if let Some(proposer) = self.control.proposers.get_mut(&self.origin.node) {
@@ -218,7 +195,7 @@ impl<'a> Applying<'a> {
             }
             Operation::Expire { sessions_max } => self.expire(sessions_max),
             Operation::NodeGone { node, start } => {
-                self.process_gone(|holder| holder.node == node && holder.start <= start);
+                self.process_gone(node, start);
                 OperationOutcome::Done
             }
         }
@@ -232,6 +209,7 @@ impl<'a> Applying<'a> {
         farewell: Farewell,
         live: &[&str],
     ) -> OperationOutcome {
+        self.end_if_doomed(session.client_id);
         if !self.is_current(session) {
             return OperationOutcome::Stale;
         }
@@ -252,8 +230,7 @@ impl<'a> Applying<'a> {
         change: impl FnOnce(&mut SessionRecord),
     ) -> OperationOutcome {
         let mut shard = self.store.shard(session.client_id);
-        let is_current = shard.get(session.client_id).is_some_and(|r| is_held(r, session));
-        let record = if is_current { shard.get_mut(session.client_id) } else { None };
+        let record = shard.get_mut(session.client_id).filter(|record| is_held(record, session));
         let Some(record) = record else { return OperationOutcome::Stale };
         self.change_queue(record, change);
         OperationOutcome::Done
@@ -288,34 +265,23 @@ impl<'a> Applying<'a> {
         let mut has_changed = false;
         for subscription in subscriptions {
             let mut shard = self.store.shard_at(number);
-            let Some(record) = shard.get_mut(session.client_id) else { continue };
-            let key = record.client_id.clone();
-            let same = record.subscriptions.position(&subscription.filter);
-            let earlier = match same {
-                Some(at) => Some(record.subscriptions.replace(at, subscription.clone())),
+            let Some(slot) = shard.slot_of(session.client_id) else { continue };
+            let Some(record) = shard.table.at_mut(slot) else { continue };
+            // A group keeps its turn when its only member subscribes again.
+            let stays_member = is_membership(&subscription);
+            let (at, earlier) = match record.subscriptions.position(&subscription.filter) {
+                Some(at) if record.subscriptions[at] == subscription => continue,
+                Some(at) => (at, Some(record.subscriptions.replace(at, subscription))),
                 None => {
-                    record.subscriptions.push(subscription.clone());
-                    None
+                    record.subscriptions.push(subscription);
+                    (record.subscriptions.len() - 1, None)
                 }
             };
-            let node = record.holder.map(|holder| holder.node);
-            let SubscriptionState { filter, options, id } = &subscription;
-            let mut index = self.store.write_index();
-            if earlier.as_ref().is_some_and(is_indexed) {
-                shard.let_go(session.client_id, filter);
-                has_changed |= index.remove(filter, number);
+            let (mut index, place) = (self.store.write_index(), Place::new(number, slot));
+            if let Some(earlier) = earlier.filter(|_| !stays_member) {
+                has_changed |= index.remove(&shard.table, place, &earlier);
             }
-            if earlier.as_ref().is_some_and(is_membership) && !is_membership(&subscription) {
-                index.leave(filter, &key);
-                has_changed = true;
-            }
-            if is_indexed(&subscription) {
-                shard.hold(session.client_id, filter, *options, *id);
-                has_changed |= index.add(filter, number);
-            } else if is_membership(&subscription) {
-                index.join(filter, &key, Member { options: *options, id: *id, node });
-                has_changed = true;
-            }
+            has_changed |= index.add(&mut shard.table, place, at);
         }
         if has_changed {
             self.store.index_changed();

@@ -26,6 +26,10 @@ impl Applying<'_> {
         if self.newest_claim(client_id, claim).is_none() {
             return OperationOutcome::Stale;
         }
+        self.end_if_doomed(client_id);
+        if claim.is_some() {
+            self.spare_will(client_id, |_| true);
+        }
         self.end_session(client_id);
         OperationOutcome::Done
     }
@@ -40,6 +44,8 @@ impl Applying<'_> {
         let Some(claim) = self.newest_claim(client_id, claim) else {
             return OperationOutcome::Stale;
         };
+        self.end_if_doomed(client_id);
+        self.spare_will(client_id, |owner| may_resume(owner, asked.username));
         let goes_on = {
             let shard = self.store.shard(client_id);
             // One whose time is over is over, though nobody has looked yet. [MQTT-4.1.0-2]
@@ -49,8 +55,10 @@ impl Applying<'_> {
             })
         };
         if !goes_on {
+            // Counted first, since the earlier session may leave a remnant.
+            let others = self.control.totals.sessions - u64::from(self.store.contains(client_id));
             self.end_session(client_id);
-            if self.control.totals.sessions >= self.limits.sessions_max {
+            if others >= self.limits.sessions_max {
                 return OperationOutcome::Full;
             }
             let record = SessionRecord::new(ClientId::new(client_id));
@@ -64,19 +72,23 @@ impl Applying<'_> {
         let holder = SessionHolder { node, start, worker: asked.worker };
         self.control.hold(Some(holder));
         let control = &mut self.control;
-        self.store.shard(client_id).change(client_id, |record| {
+        let mut shard = self.store.shard(client_id);
+        shard.set_user(client_id, asked.username);
+        shard.change(client_id, |record| {
             control.comes_back(record);
             (record.attachment, record.claim) = (attachment, claim);
             record.holder = Some(holder);
-            record.username = asked.username.map(Arc::from);
             record.expiry_seconds = asked.expiry_seconds;
             (record.expires_at, record.will_at) = (Millis::NEVER, Millis::NEVER);
-            record.will = asked.will.as_ref().map(|will| StoredWill {
-                message: Arc::new(will.message.message()),
-                message_expiry_seconds: will.message_expiry_seconds,
-                delay_seconds: will.delay_seconds,
+            record.will = asked.will.as_ref().map(|will| {
+                Box::new(StoredWill {
+                    message: Arc::new(will.message.message()),
+                    message_expiry_seconds: will.message_expiry_seconds,
+                    delay_seconds: will.delay_seconds,
+                })
             });
         });
+        drop(shard);
         self.set_member_node(client_id, Some(node));
         self.give(SessionRef { client_id, attachment }, asked.subscriptions);
         OperationOutcome::Attached { attachment, session_present: goes_on }

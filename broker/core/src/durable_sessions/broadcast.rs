@@ -1,28 +1,33 @@
 //! A message to very many sessions is queued once, and given to them in slices. Pure.
 //!
-//! The entry that publishes it only adds it to a list. Later entries of the leader walk all sessions
-//! in the order of shards and Client Identifiers; one walk is a *round*. A session that is about to
-//! get another message, or to change its Subscriptions, first gets what it is owed. So each queue
-//! ends up as if the message had come at once. Every step follows from the log alone.
+//! The entry that publishes it only adds it to a list. Later entries of the leader give out the oldest
+//! one, in the order of its receivers' shards and Client Identifiers. A session that is about to get
+//! another message, or to change its Subscriptions, first gets what it is owed. So each queue ends up
+//! as if the message had come at once. Every step follows from the log alone.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use super::apply::Applying;
-use super::record::{Entry, SessionRecord};
-use super::sessions::{Incoming, KeepCount, entry};
+use super::index::Holding;
+use super::record::SessionRecord;
+use super::sessions::{Incoming, KeepCount, entry, terms};
 use super::store::is_indexed;
+use super::sweep::Cursor;
+use super::work::{LOOK, MESSAGE};
 use super::{SHARDS, SessionKey, shard_of};
 use crate::cluster_state::Feature;
+use crate::codec::packet::SubscriptionOptions;
 use crate::router::Message;
+use crate::session::DeliveryState;
+use crate::sorted::Sorted;
 use crate::stored::StoredMessage;
 use crate::topic::matches;
-use crate::types::ClientId;
+use crate::types::{ClientId, SubscriptionId};
 
 /// The most sessions that get a message in one step. All brokers must agree on it.
-pub(super) const SESSIONS_AT_ONCE: u64 = 10_000;
+pub const SESSIONS_AT_ONCE: u64 = 10_000;
 
 /// The most broadcasts that wait. A further one is refused, as by a full queue.
 pub(super) const BROADCASTS_MAX: usize = 1_024;
@@ -34,9 +39,12 @@ pub(super) struct Broadcasts {
     waiting: Vec<Broadcast>,
     /// The number of the newest.
     last: u64,
-    round: Option<Round>,
+    /// How far the oldest has come.
+    cursor: Cursor,
+    /// The bytes that they will add to all queues, at most.
+    owed_bytes: u64,
     /// Sessions that were served out of turn, with the number of the last broadcast that they had.
-    served: BTreeMap<SessionKey, u64>,
+    served: Sorted<(SessionKey, u64)>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -49,158 +57,186 @@ struct Broadcast {
     owed: u64,
 }
 
-/// A walk over all sessions.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-struct Round {
-    /// It gives the broadcasts up to this number.
-    last: u64,
-    shard: usize,
-    /// The last session of that shard that it has passed.
-    passed: Option<SessionKey>,
-}
-
 impl Broadcasts {
     pub(super) const fn is_empty(&self) -> bool {
         self.waiting.is_empty()
     }
 
     /// The bytes that they will add to all queues.
-    pub(super) fn owed_bytes(&self) -> u64 {
-        self.waiting.iter().map(|one| one.owed * one.message.bytes() as u64).sum()
+    pub(super) const fn owed_bytes(&self) -> u64 {
+        self.owed_bytes
     }
 
-    /// Gives no further session the messages of these topics.
-    pub(super) fn forget(&mut self, is_meant: impl Fn(&str) -> bool) {
-        self.remove(|one| is_meant(one.message.topic()));
+    pub(super) fn session_ended(&mut self, session: &SessionKey) {
+        self.served.take(session);
     }
 
-    fn remove(&mut self, is_meant: impl Fn(&Broadcast) -> bool) {
-        self.waiting.retain(|one| !is_meant(one));
-        match self.waiting.first() {
-            Some(first) => self.served.retain(|_, had| *had >= first.number),
-            None => *self = Self::default(),
-        }
+    /// The position of the first broadcast that a session has not had.
+    fn first_owed(&self, session: &SessionKey) -> usize {
+        let (id, cursor) = (session.as_str(), &self.cursor);
+        let is_passed = (shard_of(id), Some(id)) <= (cursor.shard, cursor.passed());
+        let had = self.served.value(session).copied().unwrap_or(0);
+        self.waiting.partition_point(|one| one.number <= had).max(is_passed.into())
     }
 
-    /// The number of the last broadcast that a session has had.
-    fn had(&self, client_id: &str) -> u64 {
-        let has_passed = |round: &&Round| {
-            let passed = round.passed.as_ref().map(SessionKey::as_str);
-            (shard_of(client_id), Some(client_id)) <= (round.shard, passed)
-        };
-        let by_round = self.round.as_ref().filter(has_passed).map_or(0, |round| round.last);
-        by_round.max(self.served.get(client_id).copied().unwrap_or(0))
+    /// The messages that a session has still to get.
+    pub(super) fn owed_to(&self, record: &SessionRecord) -> impl Iterator<Item = DeliveryState> {
+        self.waiting.iter().skip(self.first_owed(&record.client_id)).filter_map(|one| {
+            let (message, is_own) =
+                (Arc::clone(&one.message), one.publisher.as_ref() == Some(&record.client_id));
+            let (qos, retain, subscription_ids) =
+                terms(is_own, message.qos(), message.retain(), matching(record, message.topic()))?;
+            Some(DeliveryState { message, qos, retain, subscription_ids, share: None })
+        })
     }
 }
 
 impl Applying<'_> {
-    /// Takes over a message whose receivers are too many for one step. `None` leaves it to the
-    /// caller, and its receivers are then owed nothing older.
-    pub(super) fn broadcast(&mut self, incoming: &Incoming<'_>, shards: u16) -> Option<KeepCount> {
-        let (at_once, waiting) = (self.store.at_once, self.control.broadcasts.waiting.len());
-        let is_small = waiting == 0 && self.control.totals.sessions <= at_once;
-        if is_small || !self.store.has_feature(Feature::Broadcasts) {
-            return None;
+    /// The most Subscriptions that the next message is given to at once.
+    pub(super) fn receivers_max(&self) -> u64 {
+        if !self.store.has_feature(Feature::Broadcasts) {
+            return u64::MAX;
         }
-        let shards = (0..SHARDS).filter(|number| shards & 1 << number != 0);
-        let count = |number| self.store.shard_at(number).count_matches(incoming.topic);
-        let owed: u64 = shards.clone().map(count).sum();
+        // Many messages to a part of a fleet each are as much work as one to all of it.
+        let is_spent = self.control.totals.sessions > self.store.at_once
+            && self.control.work.of_entry() >= self.store.slice();
         // Each receiver may first have to get all that wait.
-        let is_large = owed.saturating_mul(1 + waiting as u64) > at_once;
-        let Some(message) = incoming.message.in_memory().filter(|_| is_large) else {
-            for number in shards.filter(|_| waiting > 0) {
-                let receivers = self.store.shard_at(number).matching(incoming.topic);
-                receivers.iter().for_each(|key| self.catch_up(key.as_str()));
-            }
-            return None;
-        };
-        if waiting >= BROADCASTS_MAX {
-            return Some(KeepCount { full: owed, ..KeepCount::default() });
-        }
+        let each = 1 + self.control.broadcasts.waiting.len() as u64;
+        (self.store.at_once / each.max(if is_spent { 10 } else { 1 })).max(1)
+    }
+
+    /// Takes over a new message for so many Subscriptions.
+    pub(super) fn broadcast(&mut self, incoming: &Incoming<'_>, owed: u64) -> KeepCount {
         let all = &mut self.control.broadcasts;
+        let Some(message) =
+            incoming.message.in_memory().filter(|_| all.waiting.len() < BROADCASTS_MAX)
+        else {
+            return KeepCount { full: owed, ..KeepCount::default() };
+        };
         all.last += 1;
+        all.owed_bytes += owed * message.bytes() as u64;
         let publisher = incoming.publisher.map(ClientId::new);
         all.waiting.push(Broadcast { number: all.last, message, publisher, owed });
-        Some(KeepCount { sessions: owed, ..KeepCount::default() })
+        KeepCount { sessions: owed, ..KeepCount::default() }
+    }
+
+    /// Gives no further session the broadcasts of these topics.
+    pub(super) fn forget_broadcasts(&mut self, is_meant: impl Fn(&str) -> bool) {
+        for at in (0..self.control.broadcasts.waiting.len()).rev() {
+            if is_meant(self.control.broadcasts.waiting[at].message.topic()) {
+                self.end_broadcast(at);
+            }
+        }
+    }
+
+    fn end_broadcast(&mut self, at: usize) {
+        let all = &mut self.control.broadcasts;
+        let ended = all.waiting.remove(at);
+        all.owed_bytes -= ended.owed * ended.message.bytes() as u64;
+        if all.is_empty() {
+            let served = std::mem::take(all).served;
+            self.control.garbage.push(Box::new(served));
+        } else if at == 0 {
+            all.cursor = Cursor::default();
+        }
+    }
+
+    /// Gives the sessions of these Subscriptions all that they are owed.
+    pub(super) fn catch_up_all(&mut self, holdings: &[Holding]) {
+        if self.control.broadcasts.is_empty() {
+            return;
+        }
+        let key = |&Holding { place, .. }: &Holding| {
+            Some(self.store.shard_at(place.shard()).table.at(place.slot())?.client_id.clone())
+        };
+        let mut keys: Vec<SessionKey> = holdings.iter().filter_map(key).collect();
+        // The order of slots differs between brokers.
+        keys.sort_unstable();
+        keys.iter().for_each(|key| self.catch_up(key.as_str()));
     }
 
     /// Gives a session all that it is owed.
     pub(super) fn catch_up(&mut self, client_id: &str) {
-        let all = &self.control.broadcasts;
-        if all.is_empty() || all.had(client_id) == all.last {
-            return;
-        }
-        let (key, last) = ([ClientId::new(client_id)], all.last);
-        self.serve(&key, last);
-        let [key] = key;
-        self.control.broadcasts.served.insert(key, last);
-    }
-
-    /// Takes the round one slice further.
-    pub(super) fn spread(&mut self) {
-        let all = &self.control.broadcasts;
+        let all = &mut self.control.broadcasts;
         if all.is_empty() {
             return;
         }
-        let new = Round { last: all.last, shard: 0, passed: None };
-        let mut round = all.round.clone().unwrap_or(new);
-        let messages = all.waiting.partition_point(|one| one.number <= round.last);
-        let mut left = (self.store.at_once as usize).div_ceil(messages.max(1));
-        while left > 0 && round.shard < SHARDS {
-            let keys: Vec<SessionKey> = {
-                let shard = self.store.shard_at(round.shard);
-                let records = shard.iter_after(round.passed.as_ref().map(SessionKey::as_str));
-                records.take(left).map(|record| record.client_id.clone()).collect()
-            };
-            self.serve(&keys, round.last);
-            left -= keys.len();
-            match left {
-                0 => round.passed = keys.last().cloned(),
-                _ => (round.shard, round.passed) = (round.shard + 1, None),
-            }
+        let Some(key) = self.store.shard(client_id).get(client_id).map(|it| it.client_id.clone())
+        else {
+            return;
+        };
+        let owed = all.first_owed(&key)..all.waiting.len();
+        if !owed.is_empty() {
+            all.served.set(&key, all.last);
         }
-        let (all, last) = (&mut self.control.broadcasts, round.last);
-        all.round = (round.shard < SHARDS).then_some(round);
-        if all.round.is_none() {
-            all.remove(|one| one.number <= last);
+        owed.for_each(|at| self.serve(at, std::slice::from_ref(&key)));
+    }
+
+    /// Takes the broadcasts further by so much work.
+    pub(super) fn spread(&mut self, work: u64) {
+        let end = self.control.work.total + work;
+        while self.control.work.total < end
+            && let Some(oldest) = self.control.broadcasts.waiting.first()
+        {
+            let Broadcasts { cursor, served, .. } = &self.control.broadcasts;
+            let count = (end - self.control.work.total).div_ceil(LOOK + MESSAGE) as usize;
+            let shard = self.store.shard_at(cursor.shard);
+            let (topic, among) = (oldest.message.topic(), (cursor.shard, &shard.table));
+            let slots = self.store.read_index().receivers(topic, among, cursor.passed(), count);
+            let records = slots.iter().filter_map(|slot| shard.table.at(*slot));
+            let mut keys: Vec<SessionKey> = records.map(|it| it.client_id.clone()).collect();
+            drop(shard);
+            let last = keys.last().cloned();
+            keys.retain(|key| served.value(key).is_none_or(|had| *had < oldest.number));
+            self.control.work.total += (slots.len() - keys.len()) as u64 * MESSAGE;
+            self.serve(0, &keys);
+            self.control.broadcasts.cursor.pass(last);
+            if self.control.broadcasts.cursor.shard == SHARDS {
+                self.end_broadcast(0);
+            }
         }
     }
 
-    /// Gives these sessions what they are owed of the broadcasts up to `last`.
-    fn serve(&mut self, keys: &[SessionKey], last: u64) {
-        let mut all = std::mem::take(&mut self.control.broadcasts);
-        let had: Vec<u64> = keys.iter().map(|key| all.had(key.as_str())).collect();
-        let (limits, log_index, now) = (self.limits, self.context.log_index, self.now);
-        for one in all.waiting.iter_mut().take_while(|one| one.number <= last) {
-            let message = StoredMessage::new(Arc::clone(&one.message));
-            let incoming = Incoming {
-                topic: one.message.topic(),
-                publisher: one.publisher.as_ref().map(ClientId::as_str),
-                ..Incoming::addressed(&message, &limits, log_index, now)
-            };
-            let mut kept = KeepCount::default();
-            for (key, _) in keys.iter().zip(&had).filter(|(_, had)| **had < one.number) {
-                let mut shard = self.store.shard(key.as_str());
-                if let Some(entry) = shard.get(key.as_str()).and_then(|it| owed(it, &incoming)) {
-                    kept.add(shard.give(key.as_str(), entry, &incoming, &mut self.applied));
-                }
-            }
-            one.owed = one.owed.saturating_sub(kept.sessions + kept.full);
-            self.count_kept(kept, message.bytes() as u64);
-            self.count_full(kept.full);
-            if kept.sessions > 0 {
-                self.store.messages().kept(&message);
+    /// Gives the broadcast at this position to those of the sessions that want it.
+    fn serve(&mut self, at: usize, keys: &[SessionKey]) {
+        self.control.work.total += keys.len() as u64 * LOOK;
+        let all = &mut self.control.broadcasts;
+        let one = &mut all.waiting[at];
+        let message = StoredMessage::new(Arc::clone(&one.message));
+        let incoming = Incoming {
+            topic: one.message.topic(),
+            publisher: one.publisher.as_ref().map(ClientId::as_str),
+            ..Incoming::addressed(&message, &self.limits, self.context.log_index, self.now)
+        };
+        let mut kept = KeepCount::default();
+        for key in keys {
+            let mut shard = self.store.shard(key.as_str());
+            let record = shard.get(key.as_str());
+            if let Some(entry) =
+                record.and_then(|it| entry(key, &incoming, matching(it, incoming.topic)))
+            {
+                kept.add(shard.give(key.as_str(), entry, &incoming, &mut self.applied));
             }
         }
-        self.control.broadcasts = all;
+        let settled = one.owed.min(kept.sessions + kept.full);
+        one.owed -= settled;
+        all.owed_bytes -= settled * one.message.bytes() as u64;
+        self.count_kept(kept, message.bytes() as u64);
+        self.count_full(kept.full);
+        if kept.sessions > 0 {
+            self.store.messages().kept(&message);
+        }
     }
 }
 
-/// What a session's Subscriptions make of a broadcast.
-fn owed(record: &SessionRecord, incoming: &Incoming<'_>) -> Option<Entry> {
+/// A session's Subscriptions that want a broadcast.
+fn matching(
+    record: &SessionRecord,
+    topic: &str,
+) -> impl Iterator<Item = (SubscriptionOptions, Option<SubscriptionId>)> {
     let all = record.subscriptions.iter();
-    let matching = all.filter(|one| is_indexed(one) && matches(&one.filter, incoming.topic));
-    entry(&record.client_id, incoming, matching.map(|one| (one.options, one.id)))
+    all.filter(|one| is_indexed(one) && matches(&one.filter, topic))
+        .map(|one| (one.options, one.id))
 }
 
 #[cfg(test)]

@@ -8,7 +8,10 @@ use super::SessionHolder;
 use super::batch::OperationOutcome;
 use super::broadcast::Broadcasts;
 use super::delayed::Delayed;
+use super::index::Holding;
 use super::record::SessionRecord;
+use super::sweep::Sweeps;
+use super::work::{Garbage, Meter};
 use crate::topic::is_shared;
 use crate::types::NodeId;
 
@@ -86,6 +89,7 @@ pub(super) struct Control {
     pub(super) proposers: BTreeMap<NodeId, Proposer>,
     pub(super) delayed: Delayed,
     pub(super) broadcasts: Broadcasts,
+    pub(super) sweeps: Sweeps,
     pub(super) totals: SessionTotals,
     /// Sessions whose clients are connected, by process.
     pub(super) held: BTreeMap<(NodeId, u64), u64>,
@@ -93,6 +97,13 @@ pub(super) struct Control {
     pub(super) woken: Vec<std::task::Waker>,
     /// Who waits on this node for a message that needs a verdict.
     pub(super) judge: Option<std::task::Waker>,
+    /// Who waits on this node to propose slices.
+    pub(super) keeper: Option<std::task::Waker>,
+    pub(super) work: Meter,
+    /// Emptied after each entry.
+    pub(super) garbage: Vec<Garbage>,
+    /// A buffer for the receivers of a message.
+    pub(super) matched: Vec<Holding>,
 }
 
 impl Control {

@@ -1,7 +1,6 @@
 //! Messages to `$delayed/…` of QoS 1 and 2, kept until their time has come, and due messages that wait
 //! for a verdict. Pure.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_admin_api::PersonRequest;
@@ -14,6 +13,7 @@ use super::publish::Due;
 use super::store::SessionStore;
 use crate::person::{has_topic, is_user};
 use crate::router::Message;
+use crate::sorted::Sorted;
 use crate::survey::DelayedKey;
 use crate::types::{ClientId, Millis};
 
@@ -45,10 +45,10 @@ impl Held {
 /// All of them, by their time and in their order.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Delayed {
-    messages: BTreeMap<DelayedKey, Arc<Held>>,
+    messages: Sorted<(DelayedKey, Arc<Held>)>,
     bytes: u64,
     /// By number. A snapshot holds them as delayed messages that are never due.
-    unjudged: BTreeMap<u64, Arc<Held>>,
+    unjudged: Sorted<(u64, Arc<Held>)>,
     unjudged_bytes: u64,
     last: u64,
 }
@@ -56,7 +56,7 @@ pub(super) struct Delayed {
 impl Delayed {
     /// When the first of them is due.
     pub(super) fn next(&self) -> Option<Millis> {
-        self.messages.first_key_value().map(|((at, _), _)| *at).filter(|_| self.takes_unjudged())
+        self.messages.first().map(|((at, _), _)| *at).filter(|_| self.takes_unjudged())
     }
 
     const fn takes_unjudged(&self) -> bool {
@@ -80,29 +80,33 @@ impl Delayed {
         first: DelayedKey,
         count: usize,
     ) -> Vec<(DelayedKey, Arc<Held>)> {
-        let rest = self.messages.range(first..).take(count);
-        rest.map(|(key, held)| (*key, Arc::clone(held))).collect()
+        let rest = self.messages.behind(&|(key, _)| *key < first).take(count);
+        rest.cloned().collect()
     }
 
     fn insert(&mut self, at: Millis, number: u64, held: Arc<Held>) {
         self.last = self.last.max(number);
         if at == Millis::NEVER {
             self.unjudged_bytes += held.unjudged_bytes();
-            self.unjudged.insert(number, held);
+            self.unjudged.set(&number, held);
         } else {
             self.bytes += held.message.bytes() as u64;
-            self.messages.insert((at, number), held);
+            self.messages.set(&(at, number), held);
         }
     }
 
     fn take_due(&mut self, now: Millis) -> Option<Arc<Held>> {
         self.next().filter(|at| *at <= now)?;
-        let (_, held) = self.messages.pop_first()?;
+        self.take(self.messages.first()?.0)
+    }
+
+    fn take(&mut self, key: DelayedKey) -> Option<Arc<Held>> {
+        let held = self.messages.take(&key)?;
         self.bytes -= held.message.bytes() as u64;
         Some(held)
     }
 
-    pub(super) const fn unjudged(&self) -> &BTreeMap<u64, Arc<Held>> {
+    pub(super) const fn unjudged(&self) -> &Sorted<(u64, Arc<Held>)> {
         &self.unjudged
     }
 
@@ -116,18 +120,15 @@ impl Delayed {
     }
 
     pub(super) fn take_unjudged(&mut self, number: u64) -> Option<Arc<Held>> {
-        let held = self.unjudged.remove(&number)?;
+        let held = self.unjudged.take(&number)?;
         self.unjudged_bytes -= held.unjudged_bytes();
         Some(held)
     }
 
     /// Drops the messages that a user sent, and those to its topics.
     pub(super) fn forget(&mut self, person: &PersonRequest) {
-        for (_, held) in self.messages.extract_if(.., |_, held| held.is_of(person)) {
-            self.bytes -= held.message.bytes() as u64;
-        }
-        for (_, held) in self.unjudged.extract_if(.., |_, held| held.is_of(person)) {
-            self.unjudged_bytes -= held.unjudged_bytes();
+        for (at, number, _) in self.clone().iter().filter(|(.., held)| held.is_of(person)) {
+            self.take((at, number)).or_else(|| self.take_unjudged(number));
         }
     }
 
@@ -156,7 +157,7 @@ impl SessionStore {
     /// One delayed message.
     #[must_use]
     pub fn delayed_message(&self, key: DelayedKey) -> Option<Arc<Message>> {
-        self.control().delayed.messages.get(&key).map(|held| Arc::clone(&held.message))
+        self.control().delayed.messages.value(&key).map(|held| Arc::clone(&held.message))
     }
 
     /// Whether one more message, of so many bytes, could be kept.
@@ -167,10 +168,7 @@ impl SessionStore {
 
 impl Applying<'_> {
     pub(super) fn delete_delayed(&mut self, key: DelayedKey) -> OperationOutcome {
-        let delayed = &mut self.control.delayed;
-        let Some(held) = delayed.messages.remove(&key) else { return OperationOutcome::Stale };
-        delayed.bytes -= held.message.bytes() as u64;
-        OperationOutcome::Done
+        self.control.delayed.take(key).map_or(OperationOutcome::Stale, |_| OperationOutcome::Done)
     }
 
     /// Keeps a message until its time has come.
@@ -194,10 +192,11 @@ impl Applying<'_> {
         OperationOutcome::Done
     }
 
-    /// Publishes messages that are due, at most so many; gives how many there were.
-    pub(super) fn publish_delayed(&mut self, count_max: u32) -> u32 {
+    /// Publishes messages that are due, at most so many and until the work reaches `end`. Gives
+    /// their number.
+    pub(super) fn publish_delayed(&mut self, count_max: u32, end: u64) -> u32 {
         let mut count = 0;
-        while count < count_max {
+        while count < count_max && self.control.work.total < end {
             let Some(held) = self.control.delayed.take_due(self.now) else { break };
             count += 1;
             let Held { message, client_id, username } = Arc::unwrap_or_clone(held);

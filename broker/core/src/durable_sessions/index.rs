@@ -1,15 +1,17 @@
 //! Who wants which topic, over all shards: what a publishing worker asks, and who is a member of
 //! which group. Pure.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::operation::Pick;
-use super::record::SessionRecord;
+use super::group::{Group, Member};
 use super::store::{is_indexed, is_membership};
-use super::{SHARDS, SessionKey, shard_of};
+use super::table::{Slot, Table};
+use super::{SHARDS, SessionKey};
 use crate::codec::packet::SubscriptionOptions;
 use crate::session::SubscriptionState;
+use crate::sorted::Sorted;
 use crate::topic::{FilterTrie, TopicFilter};
 use crate::types::{NodeId, SubscriptionId};
 
@@ -46,89 +48,88 @@ impl DurableGroup {
     }
 }
 
-/// A session that shares a Subscription.
+/// A session's shard and slot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Place(u32);
+
+impl Place {
+    const SLOT_BITS: u32 = u32::BITS - SHARDS.ilog2();
+
+    pub(super) const fn new(shard: usize, slot: Slot) -> Self {
+        Self((shard as u32) << Self::SLOT_BITS | slot)
+    }
+
+    pub(super) const fn shard(self) -> usize {
+        (self.0 >> Self::SLOT_BITS) as usize
+    }
+
+    pub(super) const fn slot(self) -> Slot {
+        self.0 & ((1 << Self::SLOT_BITS) - 1)
+    }
+
+    /// Compares this session with an identifier in a shard, whose records are `table`.
+    fn compare(self, shard: usize, id: Option<&str>, table: &Table) -> Ordering {
+        self.shard().cmp(&shard).then_with(|| Some(table.id(self.slot())).cmp(&id))
+    }
+}
+
+/// A session's Subscription as the tree keeps it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Member {
+pub(super) struct Holding {
+    pub(super) place: Place,
     pub(super) options: SubscriptionOptions,
     pub(super) id: Option<SubscriptionId>,
-    /// Where its client is connected.
-    pub(super) node: Option<NodeId>,
 }
 
-/// The durable sessions that share a Subscription.
-#[derive(Debug, Default)]
-pub(super) struct Group {
-    pub(super) members: BTreeMap<SessionKey, Member>,
-    /// Who got a message last: the next one after it is next.
-    pub(super) last: Option<SessionKey>,
+/// The Subscriptions of one filter.
+#[derive(Debug)]
+enum Holders {
+    One(Holding),
+    Many(Box<Crowd>),
 }
 
-impl Group {
-    /// The members whose clients are connected, and the others, each in the order in which they
-    /// are asked.
-    pub(super) fn candidates(&self, pick: Pick) -> [Vec<(SessionKey, Member)>; 2] {
-        let of = |is_connected: bool| {
-            let members = self.members.iter().map(|(key, member)| (key.clone(), *member));
-            let mut members: Vec<(SessionKey, Member)> =
-                members.filter(|(_, member)| member.node.is_some() == is_connected).collect();
-            if !members.is_empty() {
-                let start = self.start(&members, pick);
-                members.rotate_left(start);
-            }
-            if let Pick::Near(node) = pick {
-                // Stable: each of the two kinds stays in its order.
-                members.sort_by_key(|(_, member)| member.node != Some(node));
-            }
-            members
-        };
-        [of(true), of(false)]
-    }
-
-    /// Where the order begins.
-    fn start(&self, members: &[(SessionKey, Member)], pick: Pick) -> usize {
-        let last = self.last.as_ref();
-        let behind_last =
-            last.map_or(0, |last| members.partition_point(|(key, _)| key <= last) % members.len());
-        match pick {
-            Pick::Next | Pick::Near(_) => behind_last,
-            Pick::At(position) => position as usize % members.len(),
-            Pick::Sticky => {
-                let known = last.and_then(|last| members.iter().position(|(key, _)| key == last));
-                known.unwrap_or(behind_last)
-            }
-        }
-    }
-
-    pub(super) fn has_connected(&self) -> bool {
-        self.members.values().any(|member| member.node.is_some())
-    }
-
-    fn connected(&self) -> Vec<(NodeId, u32)> {
-        let mut counts = BTreeMap::new();
-        for node in self.members.values().filter_map(|member| member.node) {
-            *counts.entry(node).or_default() += 1;
-        }
-        counts.into_iter().collect()
-    }
-}
-
-#[derive(Debug, Default)]
-struct Filter {
-    /// Subscriptions in each shard.
+#[derive(Debug)]
+struct Crowd {
+    /// The text that their records share.
+    filter: Arc<str>,
+    /// By shard and Client Identifier, which is the same order on every broker.
+    holdings: Sorted<Holding>,
     counts: [u32; SHARDS],
+    /// The shards whose count is above zero, as bits.
+    shards: u16,
 }
 
-impl Filter {
+impl Crowd {
+    fn of(filter: &Arc<str>, first: Holding) -> Self {
+        let (holdings, counts, shards) = Default::default();
+        let mut crowd = Self { filter: Arc::clone(filter), holdings, counts, shards };
+        crowd.insert(first, |_| Ordering::Less);
+        crowd
+    }
+
+    /// True if it is the first of its shard.
+    fn insert(&mut self, holding: Holding, order: impl Fn(&Holding) -> Ordering) -> bool {
+        let shard = holding.place.shard();
+        self.holdings.insert(holding, order);
+        self.counts[shard] += 1;
+        self.shards |= 1 << shard;
+        self.counts[shard] == 1
+    }
+}
+
+impl Holders {
     fn shards(&self) -> u16 {
-        let bits = self.counts.iter().enumerate().filter(|(_, count)| **count > 0);
-        bits.fold(0, |shards, (shard, _)| shards | 1 << shard)
+        match self {
+            Self::One(holding) => 1 << holding.place.shard(),
+            Self::Many(crowd) => crowd.shards,
+        }
     }
 }
 
 /// Subscriptions of QoS 1 and 2.
 #[derive(Debug)]
 pub(super) struct Index {
-    filters: FilterTrie<Filter>,
+    filters: FilterTrie<Holders>,
     pub(super) groups: BTreeMap<Arc<str>, Group>,
     /// Keys of the groups by what stands behind the share name.
     group_filters: FilterTrie<Arc<str>>,
@@ -145,68 +146,137 @@ impl Index {
         Self { filters, groups: BTreeMap::new(), group_filters }
     }
 
-    /// Adds the Subscriptions of a session.
-    pub(super) fn enter(&mut self, record: &SessionRecord) {
-        let node = record.holder.map(|holder| holder.node);
-        for subscription in record.subscriptions.iter() {
-            let SubscriptionState { filter, options, id } = subscription;
-            if is_indexed(subscription) {
-                self.add(filter, shard_of(record.client_id.as_str()));
-            } else if is_membership(subscription) {
-                let member = Member { options: *options, id: *id, node };
-                self.join(filter, &record.client_id, member);
-            }
-        }
-    }
-
-    /// Takes the Subscriptions of a session out.
-    pub(super) fn forget(&mut self, record: &SessionRecord) {
-        for subscription in record.subscriptions.iter() {
-            if is_indexed(subscription) {
-                self.remove(&subscription.filter, shard_of(record.client_id.as_str()));
-            } else if is_membership(subscription) {
-                self.leave(&subscription.filter, &record.client_id);
-            }
-        }
-    }
-
     pub(super) fn is_empty(&self) -> bool {
         self.filters.is_empty() && self.groups.is_empty()
     }
 
-    /// Counts a Subscription; true when that changes who wants a topic.
-    pub(super) fn add(&mut self, filter: &str, shard: usize) -> bool {
-        if self.filters.get(filter).is_empty() {
-            self.filters.insert(filter, Filter::default());
+    /// Adds the Subscription at a position in a session's list; true when that changes who wants a
+    /// topic. A member of a group may be there already.
+    pub(super) fn add(&mut self, table: &mut Table, place: Place, at: usize) -> bool {
+        let Some(record) = table.at(place.slot()) else { return false };
+        let subscription = &record.subscriptions[at];
+        let &SubscriptionState { ref filter, options, id } = subscription;
+        if is_membership(subscription) {
+            let node = record.holder.map(|holder| holder.node);
+            self.join(filter, &record.client_id, Member { options, id, node });
+            return true;
+        } else if !is_indexed(subscription) {
+            return false;
         }
-        let Some(entry) = self.filters.get_mut(filter).first_mut() else { return false };
-        entry.counts[shard] += 1;
-        entry.counts[shard] == 1
+        let holding = Holding { place, options, id };
+        let holders = self.filters.get_or_insert_with(filter, || Holders::One(holding));
+        if let Holders::One(first) = *holders
+            && first.place != place
+        {
+            *holders = Holders::Many(Box::new(Crowd::of(filter, first)));
+        }
+        let Holders::Many(crowd) = holders else { return true };
+        let key = Some(record.client_id.as_str());
+        let is_first = crowd.insert(holding, |it| it.place.compare(place.shard(), key, table));
+        if !Arc::ptr_eq(filter, &crowd.filter)
+            && let Some(record) = table.at_mut(place.slot())
+        {
+            let filter = Arc::clone(&crowd.filter);
+            record.subscriptions.replace(at, SubscriptionState { filter, options, id });
+        }
+        is_first
     }
 
-    /// The opposite of [`Self::add`].
-    pub(super) fn remove(&mut self, filter: &str, shard: usize) -> bool {
-        let Some(entry) = self.filters.get_mut(filter).first_mut() else { return false };
-        entry.counts[shard] = entry.counts[shard].saturating_sub(1);
-        let is_last = entry.counts[shard] == 0;
-        self.filters.remove(filter, |entry| entry.shards() == 0);
-        is_last
+    /// The opposite of [`Self::add`]. The session must still be in the table.
+    pub(super) fn remove(
+        &mut self,
+        table: &Table,
+        place: Place,
+        ended: &SubscriptionState,
+    ) -> bool {
+        let Some(record) = table.at(place.slot()) else { return false };
+        if is_membership(ended) {
+            self.leave(&ended.filter, &record.client_id);
+            return true;
+        } else if !is_indexed(ended) {
+            return false;
+        }
+        if let [Holders::Many(crowd)] = self.filters.get_mut(&ended.filter)
+            && crowd.holdings.len() > 1
+        {
+            let (shard, key) = (place.shard(), Some(record.client_id.as_str()));
+            let removed = crowd.holdings.remove(|other| other.place.compare(shard, key, table));
+            crowd.counts[shard] -= u32::from(removed.is_some());
+            let is_last = crowd.counts[shard] == 0;
+            crowd.shards &= !(u16::from(is_last) << shard);
+            return is_last;
+        }
+        self.filters.remove(&ended.filter, |_| true).is_some()
+    }
+
+    /// Counts the Subscriptions that match a topic. If they are at most `count_max`, `into` gets them
+    /// by shard, with those of a session together.
+    pub(super) fn matching(&self, topic: &str, count_max: u64, into: &mut Vec<Holding>) -> u64 {
+        let (mut count, mut filters) = (0, 0);
+        self.filters.for_each_match(topic, |holders| {
+            filters += 1;
+            match holders {
+                Holders::One(holding) => {
+                    count += 1;
+                    into.push(*holding);
+                }
+                Holders::Many(crowd) => {
+                    count += crowd.holdings.len() as u64;
+                    if count <= count_max {
+                        crowd.holdings.append_to(into);
+                    }
+                }
+            }
+        });
+        if filters > 1 {
+            into.sort_by_key(|holding| holding.place);
+        }
+        count
+    }
+
+    /// The next sessions of a shard that match a topic, in the order of their Client Identifiers: at
+    /// most `count_max`, and none only at the shard's end.
+    pub(super) fn receivers(
+        &self,
+        topic: &str,
+        (shard, table): (usize, &Table),
+        after: Option<&str>,
+        count_max: usize,
+    ) -> Vec<Slot> {
+        let is_passed = |it: &Holding| it.place.compare(shard, after, table).is_le();
+        let (mut slots, mut crowds) = (Vec::new(), Vec::new());
+        self.filters.for_each_match(topic, |holders| match holders {
+            _ if holders.shards() & 1 << shard == 0 => {}
+            Holders::One(one) => slots.extend((!is_passed(one)).then_some(one.place.slot())),
+            Holders::Many(crowd) => crowds.push(&crowd.holdings),
+        });
+        let is_sorted = slots.len() + crowds.len() == 1;
+        for crowd in crowds {
+            let own = crowd.behind(&is_passed).take_while(|it| it.place.shard() == shard);
+            slots.extend(own.take(count_max).map(|it| it.place.slot()));
+        }
+        if !is_sorted {
+            slots.sort_by_key(|slot| table.id(*slot));
+            slots.dedup();
+        }
+        slots.truncate(count_max);
+        slots
     }
 
     /// Adds a member or replaces it.
-    pub(super) fn join(&mut self, key: &Arc<str>, session: &SessionKey, member: Member) {
+    fn join(&mut self, key: &Arc<str>, session: &SessionKey, member: Member) {
         if !self.groups.contains_key(key) {
             self.group_filters.insert(shared_filter(key), Arc::clone(key));
         }
         let group = self.groups.entry(Arc::clone(key)).or_default();
-        group.members.insert(session.clone(), member);
+        group.insert(session, member);
     }
 
     /// Takes a member out.
-    pub(super) fn leave(&mut self, key: &str, session: &SessionKey) {
+    fn leave(&mut self, key: &str, session: &SessionKey) {
         let Some(group) = self.groups.get_mut(key) else { return };
-        group.members.remove(session);
-        if group.members.is_empty() {
+        group.remove(session);
+        if group.is_empty() {
             self.groups.remove(key);
             self.group_filters.remove(shared_filter(key), |other| **other == *key);
         }
@@ -214,9 +284,10 @@ impl Index {
 
     /// The client of a member has come or gone.
     pub(super) fn set_node(&mut self, key: &str, session: &SessionKey, node: Option<NodeId>) {
-        let member = self.groups.get_mut(key).and_then(|group| group.members.get_mut(session));
-        if let Some(member) = member {
-            member.node = node;
+        if let Some(group) = self.groups.get_mut(key)
+            && let Some(member) = group.remove(session)
+        {
+            group.insert(session, Member { node, ..member });
         }
     }
 
@@ -225,7 +296,8 @@ impl Index {
         (route.shards, route.groups) = (0, Vec::new());
         self.filters.for_each_match(topic, |filter| route.shards |= filter.shards());
         self.group_filters.for_each_match(topic, |key| {
-            let connected = self.groups.get(key).map(Group::connected).unwrap_or_default();
+            let counts = self.groups.get(key).into_iter().flat_map(|group| &group.by_node);
+            let connected = counts.map(|(node, count)| (*node, *count)).collect();
             route.groups.push(DurableGroup { key: Arc::clone(key), connected });
         });
         route.groups.sort_by(|a, b| a.key.cmp(&b.key));

@@ -1,13 +1,13 @@
 //! Durable sessions as the admin API shows them. A shard is locked only for moments. Pure.
 
 use std::borrow::Cow;
-use std::collections::VecDeque;
 
 use broker_admin_api::{ClientDetail, ClientDrops, ClientPage, ClientSummary, ListedClient};
 use broker_policy::{Policy, realm};
 
 use super::record::SessionRecord;
 use super::store::SessionStore;
+use super::table::Slot;
 use crate::session::Since;
 use crate::session::inspect::{filters, queued, unix_seconds};
 
@@ -23,15 +23,19 @@ pub(crate) struct StoredQueue {
 impl SessionStore {
     /// Offers the page those sessions of these shards that have no connection.
     pub fn list_offline(&self, shards: impl Iterator<Item = usize>, page: &mut ClientPage<'_>) {
-        // The shards take turns. A lock that is taken again at once lets no waiting thread in.
-        let mut steps: VecDeque<_> = shards.map(|number| (number, 0)).collect();
-        while let Some((number, from)) = steps.pop_front() {
-            let shard = self.shard_at(number);
-            let offline = |slot| shard.at(slot).filter(|record| record.holder.is_none());
-            let slots = from..shard.slot_count();
-            let next = page.offer_some(slots, |slot| Some(self.listed(offline(slot)?)));
-            steps.extend(next.map(|from| (number, from)));
+        if let Some(query) = page.plain_query() {
+            let after = query.after.as_ref().map(|last| last.client_id.clone());
+            return self.in_turns(shards, after, |_, shard, after| {
+                let slots =
+                    shard.table.slots_after(after.as_deref()).filter(|it| shard.is_away(*it));
+                page.offer_sorted(slots, |slot| Some(self.listed(shard.table.at(slot)?))).map(Some)
+            });
         }
+        self.in_turns(shards, 0, |_, shard, from| {
+            let offline = |slot| shard.table.at(slot).filter(|_| shard.is_away(slot));
+            let slots = from..shard.table.slot_count();
+            page.offer_some(slots, |slot| Some(self.listed(offline(slot as Slot)?)))
+        });
     }
 
     /// The queue of a session; an empty one if there is no such session.

@@ -1,17 +1,20 @@
 //! Ends: of connections, of Subscriptions, of sessions; and what they leave to others.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::applied::Ready;
 use super::apply::Applying;
 use super::batch::OperationOutcome;
-use super::index::Group;
+use super::group::Group;
+use super::index::Place;
 use super::operation::{GroupForm, Pick, SessionRef};
 use super::publish::DueWill;
 use super::record::{Entry, Progress, SPAN_MAX, SessionRecord};
 use super::sessions::Incoming;
-use super::store::{is_indexed, is_membership};
-use super::{SHARDS, SessionHolder, SessionKey, shard_of};
+use super::store::is_membership;
+use super::work::{CHANGE, MESSAGE};
+use super::{SessionHolder, SessionKey, shard_of};
 use crate::topic::is_shared;
 use crate::types::{ClientId, Millis, NodeId, QoS};
 
@@ -35,6 +38,7 @@ impl Applying<'_> {
     ) {
         let now = self.now;
         let (mut is_over, mut will, mut holder) = (false, None, None);
+        let mut is_member = false;
         let control = &mut self.control;
         self.store.shard(client_id).change(client_id, |record| {
             record.note_sent(sent_to);
@@ -46,6 +50,7 @@ impl Applying<'_> {
             if farewell.is_will_dropped {
                 record.will = None;
             }
+            is_member = record.subscriptions.iter().any(|one| is_shared(&one.filter));
             is_over = record.expiry_seconds == 0;
             record.expires_at = match record.expiry_seconds {
                 u32::MAX => Millis::NEVER,
@@ -67,10 +72,10 @@ impl Applying<'_> {
         }
         if is_over {
             self.end_session(client_id);
-            return;
+        } else if is_member {
+            self.set_member_node(client_id, None);
+            self.hand_on_unacknowledged(client_id, live);
         }
-        self.set_member_node(client_id, None);
-        self.hand_on_unacknowledged(client_id, live);
     }
 
     /// Another connection has the session now. The earlier one's will is published unless it has a
@@ -116,29 +121,20 @@ impl Applying<'_> {
         if record.holder.is_some() {
             record.note_sent(None);
         }
-        let left = unacknowledged(&record, usize::MAX, |_| true);
-        let groups: Vec<Arc<str>> = left.iter().filter_map(|(_, e)| e.share().cloned()).collect();
+        self.control.work.total += CHANGE * (1 + record.subscriptions.len() as u64);
+        self.dissolve(record);
+    }
+
+    /// Gives to their groups what it can of the first entries of a session that has ended.
+    pub(super) fn bequeath(&mut self, record: &SessionRecord, entries: usize) {
+        self.control.work.total += entries as u64 * MESSAGE;
+        let left = unacknowledged(record, entries, |_| true);
+        let groups: BTreeSet<Arc<str>> =
+            left.iter().filter_map(|(_, e)| e.share().cloned()).collect();
         let groups: Vec<&str> = groups.iter().map(|key| &**key).collect();
         // There may be members outside the state; where there are none, messages come back for
         // those in it whose clients are away.
         self.hand_on(&record.client_id, left, &groups);
-    }
-
-    /// Sessions whose connections went with a process.
-    pub(super) fn process_gone(&mut self, is_gone: impl Fn(&SessionHolder) -> bool) {
-        self.dismiss_members(&is_gone);
-        for number in 0..SHARDS {
-            let gone: Vec<(SessionKey, Option<SessionHolder>)> = {
-                let shard = self.store.shard_at(number);
-                let gone = shard.iter().filter(|r| r.holder.as_ref().is_some_and(&is_gone));
-                gone.map(|record| (record.client_id.clone(), record.holder)).collect()
-            };
-            for (key, holder) in gone {
-                // It may live after all, and only be out of reach.
-                self.tell_former(key.as_str(), holder);
-                self.part(key.as_str(), None, Farewell::default(), &[]);
-            }
-        }
     }
 
     /// `leaving` says what was sent to the client, and which groups have members that are connected
@@ -185,19 +181,14 @@ impl Applying<'_> {
         let mut has_changed = false;
         for filter in filters {
             let mut shard = self.store.shard_at(number);
-            let Some(record) = shard.get_mut(client_id) else { continue };
+            let Some(slot) = shard.slot_of(client_id) else { continue };
+            let Some(record) = shard.table.at_mut(slot) else { continue };
             let place = record.subscriptions.position(filter);
             let Some(place) = place else { continue };
             let subscription = record.subscriptions.swap_remove(place);
             let key = record.client_id.clone();
             let mut index = self.store.write_index();
-            if is_indexed(&subscription) {
-                shard.let_go(client_id, filter);
-                has_changed |= index.remove(filter, number);
-            } else if is_membership(&subscription) {
-                index.leave(filter, &key);
-                has_changed = true;
-            }
+            has_changed |= index.remove(&shard.table, Place::new(number, slot), &subscription);
             drop((shard, index));
             if is_membership(&subscription) {
                 // What is sent already stays. [MQTT-3.10.4-3]
@@ -324,6 +315,6 @@ fn unacknowledged(
 }
 
 pub(super) fn take_will(record: &mut SessionRecord) -> Option<DueWill> {
-    let will = record.will.take()?;
+    let will = *record.will.take()?;
     Some(DueWill { client_id: record.client_id.clone(), username: record.username.clone(), will })
 }

@@ -23,21 +23,27 @@ mod delayed;
 mod expire;
 mod feeding;
 mod form;
+mod group;
 mod index;
 mod inspect;
+mod install;
 mod leave;
 mod operation;
 mod person;
 mod publish;
 pub(crate) mod queue;
 mod record;
+mod remnant;
 mod sessions;
 mod snapshot;
 pub(crate) mod store;
 mod survey;
+mod sweep;
+mod table;
 mod totals;
 mod undelivered;
 mod unjudged;
+mod work;
 
 #[cfg(test)]
 mod claims_test;
@@ -50,6 +56,10 @@ mod long_queue_test;
 #[cfg(test)]
 mod property_test;
 #[cfg(test)]
+mod steps_test;
+#[cfg(test)]
+mod sweep_test;
+#[cfg(test)]
 mod testing;
 #[cfg(test)]
 mod unjudged_test;
@@ -57,10 +67,12 @@ mod unjudged_test;
 pub use ages::{OldestQueued, QueueAges};
 pub use applied::{ApplyContext, Drops, LiveAudience, LiveMessage, Ready, SessionBatchResult};
 pub use batch::{BatchOrigin, OperationOutcome, SessionBatch, SessionLimits};
+pub use broadcast::SESSIONS_AT_ONCE;
 pub use control::{AwayTotals, SessionTotals};
 pub use form::{MessageForm, WillForm};
 pub use index::{DurableGroup, DurableRoute};
 pub(crate) use inspect::StoredQueue;
+pub(crate) use install::PreparedSessions;
 pub use operation::{
     AttachForm, DelayForm, DelayLimits, GroupForm, Operation, Pick, PublisherForm, SessionRef,
     StampedForm,
@@ -72,6 +84,7 @@ pub use store::{SessionStore, SessionView};
 pub use totals::ShardTotals;
 pub use undelivered::{Loss, UNDELIVERED_TOPIC, Undelivered};
 pub use unjudged::Unjudged;
+pub use work::{Aftermath, Garbage};
 
 use crate::types::ClientId;
 

@@ -197,7 +197,8 @@ pub enum Operation<'a> {
         /// The message.
         message: MessageForm<'a>,
     },
-    /// Wills and delayed messages that are due are published, sessions that have expired end.
+    /// Wills and delayed messages that are due are published, sessions that have expired end. Work in
+    /// slices goes on.
     Expire {
         /// Most to look at by this one operation.
         sessions_max: u32,
@@ -286,6 +287,7 @@ pub enum Operation<'a> {
         client_id: &'a str,
     },
     /// A user's sessions end without their wills, and its delayed messages go. Since feature level 4.
+    /// The outcome is `Stale` while very many sessions end in slices: propose it again.
     Forget {
         /// The name that its clients give.
         username: &'a str,

@@ -13,6 +13,7 @@ use super::operation::{Operation, SessionRef};
 use super::store::SessionStore;
 use super::{SHARDS, SessionKey};
 use crate::person::{Found, STEP_WORK, has_topic, is_user};
+use crate::session::UserHash;
 use crate::stored::MessageLost;
 use crate::types::QoS;
 
@@ -34,14 +35,18 @@ impl SessionStore {
     /// The Client Identifiers and stored user names of the user's sessions.
     #[must_use]
     pub fn sessions_of(&self, person: &PersonRequest) -> Vec<(SessionKey, Arc<str>)> {
-        let mut found = Vec::new();
-        for number in 0..SHARDS {
-            let shard = self.shard_at(number);
-            let own = shard.iter().filter(|record| is_user(person, record.username.as_deref()));
-            found
+        let Some(user) = UserHash::of(Some(&person.username)) else { return Vec::new() };
+        let mut found: [Vec<_>; SHARDS] = Default::default();
+        self.in_turns(0..SHARDS, 0, |number, shard, first| {
+            let mut slots = shard.by_user.slots_from(user, first);
+            let records = slots.by_ref().take(STEP_WORK).filter_map(|slot| shard.table.at(slot));
+            let own = records.filter(|record| is_user(person, record.username.as_deref()));
+            found[number]
                 .extend(own.filter_map(|one| Some((one.client_id.clone(), one.username.clone()?))));
-        }
-        found
+            slots.next()
+        });
+        found.iter_mut().for_each(|own| own.sort_unstable());
+        found.into_iter().flatten().collect()
     }
 
     /// The user's wills and delayed messages.
@@ -52,7 +57,8 @@ impl SessionStore {
             Some((MessagePlace::Will, will.message))
         });
         let mut found: Found = wills.collect();
-        for (_, _, held) in self.control().delayed.iter().filter(|(.., held)| held.is_of(person)) {
+        let delayed = self.control().delayed.clone();
+        for (_, _, held) in delayed.iter().filter(|(.., held)| held.is_of(person)) {
             found.push((MessagePlace::Delayed, Arc::clone(&held.message)));
         }
         found
@@ -123,12 +129,15 @@ impl Applying<'_> {
     pub(super) fn forget(&mut self, username: &str, topics: &[&str]) -> OperationOutcome {
         let topics = topics.iter().map(|&filter| filter.to_owned()).collect();
         let person = PersonRequest { username: username.into(), topics, ..Default::default() };
+        if self.forgets_later(username) {
+            return OperationOutcome::Stale;
+        }
         for (key, _) in self.store.sessions_of(&person) {
             self.store.shard(key.as_str()).change(key.as_str(), |record| record.will = None);
             self.end_session(key.as_str());
         }
         self.control.delayed.forget(&person);
-        self.control.broadcasts.forget(|topic| has_topic(&person, topic));
+        self.forget_broadcasts(|topic| has_topic(&person, topic));
         OperationOutcome::Done
     }
 

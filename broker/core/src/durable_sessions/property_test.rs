@@ -143,7 +143,7 @@ fn carry_out(step: &Step, model: &mut Model, pair: &mut Pair) {
             pair.twice.restore();
             pair.sliced.restore();
         }
-        Step::Spread => drop(pair.sliced.run(&[Operation::Expire { sessions_max: 0 }])),
+        Step::Spread => drop(pair.sliced.run(&[Operation::Expire { sessions_max: 1 }])),
     }
 }
 

@@ -4,16 +4,18 @@ use std::sync::Arc;
 
 use broker_policy::Action;
 
+use super::SessionKey;
 use super::applied::{LiveAudience, LiveMessage};
 use super::apply::{Applying, next_of};
 use super::batch::{BatchOrigin, OperationOutcome};
 use super::delayed::Held;
 use super::form::MessageForm;
-use super::index::{DurableRoute, Member};
+use super::group::Member;
+use super::index::DurableRoute;
 use super::operation::{GroupForm, PublisherForm, SessionRef, StampedForm};
 use super::record::{Entry, StoredWill};
 use super::sessions::{Incoming, KeepCount};
-use super::{SHARDS, SessionKey};
+use super::work::MESSAGE;
 use crate::cluster_state::Feature;
 use crate::feed::{EVENTS_PREFIX, Stamp};
 use crate::retained::RetainedChange;
@@ -151,13 +153,8 @@ impl Applying<'_> {
         if self.lacks_room_for(bytes) {
             kept.full = 1;
         } else {
-            if let Some(later) = self.broadcast(&incoming, shards) {
-                kept = later;
-            } else {
-                for number in (0..SHARDS).filter(|number| shards & 1 << number != 0) {
-                    kept.add(self.store.shard_at(number).publish(incoming, &mut self.applied));
-                }
-                self.count_kept(kept, bytes);
+            if shards != 0 {
+                kept = self.give_to_subscribers(&incoming, shards);
             }
             for group in groups {
                 kept.add(self.share(incoming, *group, None));
@@ -170,6 +167,33 @@ impl Applying<'_> {
         kept
     }
 
+    /// Gives a message to the matching sessions of these shards, now or as a broadcast.
+    fn give_to_subscribers(&mut self, incoming: &Incoming<'_>, shards: u16) -> KeepCount {
+        let (mut matched, count_max) =
+            (std::mem::take(&mut self.control.matched), self.receivers_max());
+        let count = self.store.read_index().matching(incoming.topic, count_max, &mut matched);
+        let mut kept = KeepCount::default();
+        if count > count_max {
+            kept = self.broadcast(incoming, count);
+        } else {
+            self.catch_up_all(&matched);
+            for holdings in matched.chunk_by(|a, b| a.place.shard() == b.place.shard()) {
+                let number = holdings[0].place.shard();
+                if shards & 1 << number != 0 {
+                    kept.add(self.store.shard_at(number).publish(
+                        incoming,
+                        holdings,
+                        &mut self.applied,
+                    ));
+                }
+            }
+            self.count_kept(kept, incoming.message.bytes() as u64);
+        }
+        matched.clear();
+        self.control.matched = matched;
+        kept
+    }
+
     /// Whether all queues together are too full for so many bytes.
     fn lacks_room_for(&self, bytes: u64) -> bool {
         let promised = self.control.totals.bytes + self.control.broadcasts.owed_bytes();
@@ -178,6 +202,7 @@ impl Applying<'_> {
 
     /// Brings the totals up to date with what sessions keep of a message of so many bytes.
     pub(super) fn count_kept(&mut self, kept: KeepCount, bytes: u64) {
+        self.control.work.total += (kept.sessions + kept.full) * MESSAGE;
         let totals = &mut self.control.totals;
         totals.messages = totals.messages + kept.sessions - kept.expired;
         totals.bytes = totals.bytes + kept.sessions * bytes - kept.expired_bytes;
@@ -199,39 +224,34 @@ impl Applying<'_> {
         form: GroupForm<'_>,
         left: Option<&SessionKey>,
     ) -> KeepCount {
-        let found = {
-            let index = self.store.read_index();
-            let group = index.groups.get_key_value(form.key);
-            group.map(|(key, group)| (Arc::clone(key), group.candidates(form.pick)))
-        };
-        let (key, [connected, away]) =
-            found.unwrap_or_else(|| (form.key.into(), Default::default()));
         let mut kept = KeepCount::default();
-        if self.share_among(&incoming, &key, connected, left, &mut kept) {
+        if self.share_among(&incoming, form, true, left, &mut kept) {
             return kept;
         }
         if form.has_live {
-            self.send_live(LiveAudience::Group(key), incoming.message);
+            self.send_live(LiveAudience::Group(form.key.into()), incoming.message);
             return KeepCount { sessions: 1, ..KeepCount::default() };
         }
-        self.share_among(&incoming, &key, away, left, &mut kept);
+        self.share_among(&incoming, form, false, left, &mut kept);
         kept
     }
 
-    /// Gives a message to the first of these members that has room; false when none has.
+    /// Gives a message to the first connected or absent member that has room; false when none has.
     fn share_among(
         &mut self,
         incoming: &Incoming<'_>,
-        key: &Arc<str>,
-        members: Vec<(SessionKey, Member)>,
+        form: GroupForm<'_>,
+        are_connected: bool,
         left: Option<&SessionKey>,
         kept: &mut KeepCount,
     ) -> bool {
-        for (session, member) in members {
-            if left == Some(&session) {
+        let (index, mut taker) = (self.store.read_index(), None);
+        let Some((key, group)) = index.groups.get_key_value(form.key) else { return false };
+        for (session, member) in group.candidates(form.pick, are_connected) {
+            if left == Some(session) {
                 continue;
             }
-            let Some(entry) = shared_entry(incoming, key, member) else { continue };
+            let Some(entry) = shared_entry(incoming, key, *member) else { continue };
             self.catch_up(session.as_str());
             let applied = &mut self.applied;
             let mut shard = self.store.shard(session.as_str());
@@ -239,15 +259,17 @@ impl Applying<'_> {
             drop(shard);
             self.count_kept(one, incoming.message.bytes() as u64);
             if one.sessions > 0 {
-                if let Some(group) = self.store.write_index().groups.get_mut(key) {
-                    group.last = Some(session);
-                }
-                *kept = one;
-                return true;
+                (*kept, taker) = (one, Some(session.clone()));
+                break;
             }
             kept.full = 1;
         }
-        false
+        drop(index);
+        let is_taken = taker.is_some();
+        if is_taken && let Some(group) = self.store.write_index().groups.get_mut(form.key) {
+            group.last = taker;
+        }
+        is_taken
     }
 
     /// Has this batch's node send a message to those who are not in the state.

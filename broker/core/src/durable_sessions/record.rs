@@ -97,6 +97,35 @@ pub(super) struct StoredWill {
     pub(super) delay_seconds: u32,
 }
 
+/// A set of Packet Identifiers.
+#[derive(Debug, Clone, Default, PartialEq)]
+#[expect(clippy::box_collection, reason = "most sessions have none, and pay for a pointer")]
+pub(super) struct PacketIds(Option<Box<BTreeSet<PacketId>>>);
+
+impl PacketIds {
+    pub(super) fn contains(&self, id: &PacketId) -> bool {
+        self.0.as_ref().is_some_and(|ids| ids.contains(id))
+    }
+
+    pub(super) fn insert(&mut self, id: PacketId) {
+        self.0.get_or_insert_default().insert(id);
+    }
+
+    pub(super) fn remove(&mut self, id: &PacketId) {
+        self.0.take_if(|ids| ids.remove(id) && ids.is_empty());
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = &PacketId> {
+        self.0.iter().flat_map(|ids| ids.iter())
+    }
+}
+
+impl FromIterator<PacketId> for PacketIds {
+    fn from_iter<I: IntoIterator<Item = PacketId>>(ids: I) -> Self {
+        Self(Some(BTreeSet::from_iter(ids)).filter(|ids| !ids.is_empty()).map(Box::new))
+    }
+}
+
 /// Something to send to the client.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Outbound {
@@ -126,7 +155,7 @@ pub(super) struct SessionRecord {
     pub(super) holder: Option<SessionHolder>,
     /// When it ends; `NEVER` while its client is connected.
     pub(super) expires_at: Millis,
-    pub(super) will: Option<StoredWill>,
+    pub(super) will: Option<Box<StoredWill>>,
     /// When the will is published; `NEVER` while its client is connected.
     pub(super) will_at: Millis,
     pub(super) subscriptions: Subscriptions<SubscriptionState>,
@@ -142,7 +171,7 @@ pub(super) struct SessionRecord {
     pub(super) messages: u64,
     pub(super) bytes: u64,
     /// QoS 2 messages that the client has published and not released.
-    pub(super) inbound: BTreeSet<PacketId>,
+    pub(super) inbound: PacketIds,
     /// The log entry that told the client's worker of new messages last; of this node alone.
     pub(super) told_at: u64,
     /// Whether messages were lost since the queue was empty; of this node alone.
@@ -176,7 +205,7 @@ impl SessionRecord {
             sent_to: 0,
             messages: 0,
             bytes: 0,
-            inbound: BTreeSet::new(),
+            inbound: PacketIds::default(),
             told_at: 0,
             is_dropping: false,
             dropped_full: 0,

@@ -1,27 +1,19 @@
-//! The sessions of one shard, and which of their Subscriptions match a topic. Pure.
+//! The sessions of one shard, by Client Identifier, user and time. Pure.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use slab::Slab;
-
 use super::batch::SessionLimits;
+use super::index::Holding;
 use super::record::{Entry, SessionRecord};
+use super::table::{Slot, Table};
 use super::{Loss, Ready, SessionBatchResult, SessionKey};
 use crate::codec::packet::SubscriptionOptions;
-use crate::session::{ByUser, SessionSlot, Since, UserHash};
+use crate::session::{ByUser, Since, UserHash};
+use crate::sorted::Sorted;
 use crate::stored::StoredMessage;
-use crate::topic::FilterTrie;
+use crate::topic::LevelIndex;
 use crate::types::{Millis, QoS, SubscriptionId};
-
-/// A session's Subscription as the shard's tree keeps it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Holding {
-    slot: usize,
-    options: SubscriptionOptions,
-    id: Option<SubscriptionId>,
-}
 
 /// A message on its way into sessions.
 #[derive(Debug, Clone, Copy)]
@@ -71,135 +63,135 @@ impl KeepCount {
 /// The sessions of one shard.
 #[derive(Debug)]
 pub(super) struct Shard {
-    sessions: Slab<Arc<SessionRecord>>,
-    by_id: BTreeMap<SessionKey, usize>,
-    by_user: ByUser,
-    filters: FilterTrie<Holding>,
-    timers: BTreeSet<(Millis, SessionKey)>,
-    matched: Vec<Holding>,
+    pub(super) table: Table,
+    by_id: LevelIndex,
+    pub(super) by_user: ByUser,
+    /// By time, and then by Client Identifier.
+    timers: Sorted<(Millis, Slot)>,
+    /// By slot, whether the client is away. A listing counts these without reading a record.
+    away: Vec<bool>,
 }
 
 impl Shard {
-    pub(super) fn new(seed: u64) -> Self {
-        Self {
-            sessions: Slab::new(),
-            by_id: BTreeMap::new(),
-            by_user: ByUser::default(),
-            filters: FilterTrie::with_seed(seed),
-            timers: BTreeSet::new(),
-            matched: Vec::new(),
-        }
+    pub(super) fn new(seed: u64, table: Table) -> Self {
+        let slots: Vec<Slot> = table.slots_after(None).collect();
+        let (by_user, timers, away) = Default::default();
+        let mut shard = Self { table, by_id: LevelIndex::new(seed), by_user, timers, away };
+        slots.into_iter().for_each(|slot| shard.enter(slot));
+        shard
+    }
+
+    pub(super) fn slot_of(&self, client_id: &str) -> Option<Slot> {
+        self.by_id.find(self.hash(client_id), |slot| self.table.id(slot) == client_id)
+    }
+
+    fn hash(&self, client_id: &str) -> u32 {
+        self.by_id.hash(0, client_id.as_bytes())
     }
 
     pub(super) fn get(&self, client_id: &str) -> Option<&Arc<SessionRecord>> {
-        self.sessions.get(*self.by_id.get(client_id)?)
+        self.table.at(self.slot_of(client_id)?)
     }
 
-    /// The session in a slot. It keeps its slot for as long as it lasts.
-    pub(super) fn at(&self, slot: usize) -> Option<&Arc<SessionRecord>> {
-        self.sessions.get(slot)
-    }
-
-    /// Every slot in use is below this number.
-    pub(super) fn slot_count(&self) -> usize {
-        self.sessions.capacity()
-    }
-
-    /// To change anything but the user, the tree and the timers. A snapshot that is being written
+    /// To change anything but the user, the holder and the timers. A snapshot that is being written
     /// keeps the record as it was.
     pub(super) fn get_mut(&mut self, client_id: &str) -> Option<&mut SessionRecord> {
-        let slot = *self.by_id.get(client_id)?;
-        self.sessions.get_mut(slot).map(Arc::make_mut)
+        self.table.at_mut(self.slot_of(client_id)?)
     }
 
-    /// To change the user, or when something is due.
+    /// To change the holder, or when something is due.
     pub(super) fn change(&mut self, client_id: &str, change: impl FnOnce(&mut SessionRecord)) {
-        let Some(&slot) = self.by_id.get(client_id) else { return };
-        let Some(record) = self.sessions.get_mut(slot).map(Arc::make_mut) else { return };
-        let user = record.username.clone();
-        let (key, before) = (record.client_id.clone(), record.due_at());
+        let Some(slot) = self.slot_of(client_id) else { return };
+        let Some(record) = self.table.at_mut(slot) else { return };
+        let before = record.due_at();
         change(record);
-        if user != record.username {
-            self.by_user.remove(user.as_deref(), slot as SessionSlot);
-            self.by_user.insert(record.username.as_deref(), slot as SessionSlot);
-        }
+        self.away[slot as usize] = record.holder.is_none() && !record.is_remnant();
         let after = record.due_at();
         if before != after {
-            self.timers.remove(&(before, key.clone()));
-            if after != Millis::NEVER {
-                self.timers.insert((after, key));
-            }
+            self.move_timer(slot, before, after);
         }
     }
 
-    /// Adds a session, with its Subscriptions.
+    /// Sets a session's user. The text is shared with its identifier or with another session, if
+    /// they are equal.
+    pub(super) fn set_user(&mut self, client_id: &str, username: Option<&str>) {
+        let Some(slot) = self.slot_of(client_id) else { return };
+        let name_at = |slot| self.table.at(slot).and_then(|record| record.username.as_ref());
+        if name_at(slot).map(|name| &**name) == username {
+            return;
+        }
+        let namesake = UserHash::of(username).and_then(|it| self.by_user.slots_from(it, 0).next());
+        let known = namesake.and_then(name_at).cloned();
+        let Some(record) = self.table.at_mut(slot) else { return };
+        self.by_user.remove(record.username.as_deref(), slot);
+        self.by_user.insert(username, slot);
+        let mut texts = known.into_iter().chain([record.client_id.to_shared()]);
+        record.username =
+            username.map(|name| texts.find(|text| **text == *name).unwrap_or_else(|| name.into()));
+    }
+
+    fn move_timer(&mut self, slot: Slot, from: Millis, to: Millis) {
+        let (table, id) = (&self.table, self.table.id(slot));
+        let order = |sought: Millis| {
+            move |&(at, other): &(Millis, Slot)| {
+                at.cmp(&sought).then_with(|| table.id(other).cmp(id))
+            }
+        };
+        if from != Millis::NEVER {
+            self.timers.remove(order(from));
+        }
+        if to != Millis::NEVER {
+            self.timers.insert((to, slot), order(to));
+        }
+    }
+
     pub(super) fn insert(&mut self, record: Arc<SessionRecord>) {
-        let key = record.client_id.clone();
-        if record.due_at() != Millis::NEVER {
-            self.timers.insert((record.due_at(), key.clone()));
-        }
-        let subscriptions = record.subscriptions.to_vec();
-        let slot = self.sessions.insert(record);
-        self.by_id.insert(key, slot);
-        self.by_user.insert(self.sessions[slot].username.as_deref(), slot as SessionSlot);
-        for subscription in &subscriptions {
-            if super::store::is_indexed(subscription) {
-                let (options, id) = (subscription.options, subscription.id);
-                self.filters.insert(&subscription.filter, Holding { slot, options, id });
-            }
-        }
+        let slot = self.table.insert(record);
+        self.enter(slot);
     }
 
-    /// Takes a session out, with its Subscriptions.
-    pub(super) fn remove(&mut self, client_id: &str) -> Option<Arc<SessionRecord>> {
-        let slot = self.by_id.remove(client_id)?;
-        let record = self.sessions.try_remove(slot)?;
-        self.by_user.remove(record.username.as_deref(), slot as SessionSlot);
-        self.timers.remove(&(record.due_at(), record.client_id.clone()));
-        for subscription in record.subscriptions.iter() {
-            self.filters.remove(&subscription.filter, |holding| holding.slot == slot);
-        }
+    fn enter(&mut self, slot: Slot) {
+        let Some(record) = self.table.at(slot) else { return };
+        self.by_id.insert(self.hash(record.client_id.as_str()), slot);
+        self.by_user.insert(record.username.as_deref(), slot);
+        self.away.resize(self.table.slot_count(), false);
+        self.away[slot as usize] = record.holder.is_none() && !record.is_remnant();
+        self.move_timer(slot, Millis::NEVER, record.due_at());
+    }
+
+    pub(super) fn remove(&mut self, slot: Slot) -> Option<Arc<SessionRecord>> {
+        self.move_timer(slot, self.table.at(slot)?.due_at(), Millis::NEVER);
+        let record = self.table.remove(slot)?;
+        self.by_id.remove(self.hash(record.client_id.as_str()), slot);
+        self.by_user.remove(record.username.as_deref(), slot);
+        self.away[slot as usize] = false;
         Some(record)
     }
 
-    /// Puts a Subscription into the tree.
-    pub(super) fn hold(
-        &mut self,
-        client_id: &str,
-        filter: &str,
-        options: SubscriptionOptions,
-        id: Option<SubscriptionId>,
-    ) {
-        if let Some(slot) = self.by_id.get(client_id).copied() {
-            self.filters.insert(filter, Holding { slot, options, id });
-        }
-    }
-
-    /// Takes a Subscription out of the tree.
-    pub(super) fn let_go(&mut self, client_id: &str, filter: &str) {
-        if let Some(slot) = self.by_id.get(client_id).copied() {
-            self.filters.remove(filter, |holding| holding.slot == slot);
-        }
+    /// Whether the slot has a session whose client is away.
+    pub(super) fn is_away(&self, slot: Slot) -> bool {
+        self.away[slot as usize]
     }
 
     /// All sessions, in the order of their Client Identifiers.
     pub(super) fn iter(&self) -> impl Iterator<Item = &Arc<SessionRecord>> {
-        self.by_id.values().filter_map(|slot| self.sessions.get(*slot))
-    }
-
-    /// The sessions of these users, and perhaps of others, in the same order.
-    pub(super) fn of_users(&self, users: &BTreeSet<UserHash>) -> Vec<&Arc<SessionRecord>> {
-        let slots = self.by_user.slots(users);
-        let mut records: Vec<_> =
-            slots.filter_map(|slot| self.sessions.get(slot as usize)).collect();
-        records.sort_by(|a, b| a.client_id.cmp(&b.client_id));
-        records
+        self.iter_after(None)
     }
 
     /// The sessions behind this Client Identifier, in the same order.
-    pub(super) fn iter_after(&self, id: Option<&str>) -> impl Iterator<Item = &Arc<SessionRecord>> {
-        let range = (id.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
-        self.by_id.range::<str, _>(range).filter_map(|(_, slot)| self.sessions.get(*slot))
+    pub(super) fn iter_after(
+        &self,
+        id: Option<&str>,
+    ) -> impl Iterator<Item = &Arc<SessionRecord>> + use<'_> {
+        self.table.iter_after(id)
+    }
+
+    /// The sessions of these users, and perhaps of others, in an order of this node's own.
+    pub(super) fn of_users(
+        &self,
+        users: &BTreeSet<UserHash>,
+    ) -> impl Iterator<Item = &Arc<SessionRecord>> {
+        self.by_user.slots(users).filter_map(|slot| self.table.at(slot))
     }
 
     /// When something is due in a session next.
@@ -209,44 +201,25 @@ impl Shard {
 
     /// A session in which something is due.
     pub(super) fn due(&self, now: Millis) -> Option<SessionKey> {
-        self.timers.first().filter(|(at, _)| *at <= now).map(|(_, key)| key.clone())
+        let (_, slot) = self.timers.first().filter(|(at, _)| *at <= now)?;
+        Some(self.table.at(*slot)?.client_id.clone())
     }
 
-    /// How many Subscriptions match a topic.
-    pub(super) fn count_matches(&self, topic: &str) -> u64 {
-        let mut count = 0;
-        self.filters.for_each_match(topic, |_| count += 1);
-        count
-    }
-
-    /// The sessions with a matching Subscription, in the order of their Client Identifiers.
-    pub(super) fn matching(&self, topic: &str) -> BTreeSet<SessionKey> {
-        let mut keys = BTreeSet::new();
-        self.filters.for_each_match(topic, |holding| {
-            keys.extend(self.at(holding.slot).map(|record| record.client_id.clone()));
-        });
-        keys
-    }
-
-    /// Puts a message into the queues of all sessions that match. `applied` gets those whose
-    /// client's worker is to be told, and those that lose messages.
+    /// Puts a message into the queues of these Subscriptions, in which those of a session stand
+    /// together. `applied` gets the sessions whose worker is to be told, and those that lose messages.
     pub(super) fn publish(
         &mut self,
-        incoming: Incoming<'_>,
+        incoming: &Incoming<'_>,
+        matched: &[Holding],
         applied: &mut SessionBatchResult,
     ) -> KeepCount {
-        let mut matched = std::mem::take(&mut self.matched);
-        self.filters.for_each_match(incoming.topic, |holding| matched.push(*holding));
-        matched.sort_by_key(|holding| holding.slot);
         let mut kept = KeepCount::default();
-        for holdings in matched.chunk_by(|a, b| a.slot == b.slot) {
-            let Some(record) = self.sessions.get_mut(holdings[0].slot) else { continue };
+        for holdings in matched.chunk_by(|a, b| a.place == b.place) {
+            let Some(record) = self.table.at_mut(holdings[0].place.slot()) else { continue };
             let holdings = holdings.iter().map(|holding| (holding.options, holding.id));
-            let Some(entry) = entry(&record.client_id, &incoming, holdings) else { continue };
-            keep(Arc::make_mut(record), entry, &incoming, &mut kept, applied);
+            let Some(entry) = entry(&record.client_id, incoming, holdings) else { continue };
+            keep(record, entry, incoming, &mut kept, applied);
         }
-        matched.clear();
-        self.matched = matched;
         kept
     }
 
@@ -309,16 +282,25 @@ pub(super) fn entry(
     matching: impl Iterator<Item = (SubscriptionOptions, Option<SubscriptionId>)>,
 ) -> Option<Entry> {
     let is_own = incoming.publisher == Some(client_id.as_str());
+    let (qos, retain, ids) =
+        terms(is_own, incoming.message.qos(), incoming.message.retain(), matching)?;
+    let ids = (!ids.is_empty()).then(|| ids.into());
+    Some(Entry::new(incoming.message.clone(), qos, retain).by(ids, None))
+}
+
+/// The QoS, RETAIN and Subscription Identifiers of such an entry.
+pub(super) fn terms(
+    is_own: bool,
+    published: QoS,
+    is_retained: bool,
+    matching: impl Iterator<Item = (SubscriptionOptions, Option<SubscriptionId>)>,
+) -> Option<(QoS, bool, Vec<SubscriptionId>)> {
     let (mut qos, mut retain, mut ids) = (QoS::AtMostOnce, false, Vec::new());
     for (options, id) in matching.filter(|(options, _)| !(is_own && options.no_local)) {
         qos = qos.max(options.qos);
         retain |= options.retain_as_published;
         ids.extend(id);
     }
-    let qos = qos.min(incoming.message.qos());
-    let retain = retain && incoming.message.retain();
-    (qos != QoS::AtMostOnce).then(|| {
-        let ids = (!ids.is_empty()).then(|| ids.into());
-        Entry::new(incoming.message.clone(), qos, retain).by(ids, None)
-    })
+    let qos = qos.min(published);
+    (qos != QoS::AtMostOnce).then_some((qos, retain && is_retained, ids))
 }

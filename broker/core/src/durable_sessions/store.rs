@@ -3,13 +3,13 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
-use std::task::Waker;
 
 use super::control::{Control, SessionTotals};
 use super::coverage::Coverage;
-use super::index::{DurableRoute, Index};
+use super::index::{DurableRoute, Index, Place};
 use super::record::{Outbound, SessionRecord};
 use super::sessions::Shard;
+use super::table::Table;
 use super::{SHARDS, SessionHolder, SessionKey, SessionLimits, shard_of};
 use crate::cluster_state::Feature;
 use crate::feeds::FeedStore;
@@ -34,9 +34,9 @@ pub struct SessionView {
 /// All durable sessions.
 #[derive(Debug)]
 pub struct SessionStore {
-    seed: u64,
+    pub(super) seed: u64,
     /// The most sessions that get a message in one step.
-    pub(super) at_once: u64,
+    pub(crate) at_once: u64,
     shards: [Mutex<Shard>; SHARDS],
     index: RwLock<Index>,
     /// Until when what this node knows of sessions counts, in Unix milliseconds.
@@ -58,7 +58,7 @@ pub struct SessionStore {
     started_at: AtomicU32,
 }
 
-/// Whether messages of QoS 1 and 2 for this Subscription go by way of its shard's tree.
+/// Whether messages of QoS 1 and 2 for this Subscription go by way of the tree of filters.
 pub(super) fn is_indexed(subscription: &SubscriptionState) -> bool {
     subscription.options.qos != QoS::AtMostOnce && !is_shared(&subscription.filter)
 }
@@ -83,7 +83,7 @@ impl SessionStore {
         Self {
             seed,
             at_once: super::broadcast::SESSIONS_AT_ONCE,
-            shards: std::array::from_fn(|_| Mutex::new(Shard::new(seed))),
+            shards: std::array::from_fn(|_| Mutex::new(Shard::new(seed, Table::default()))),
             index: RwLock::new(Index::new(seed)),
             version: AtomicU64::default(),
             has_subscriptions: AtomicBool::default(),
@@ -275,21 +275,22 @@ impl SessionStore {
         self.queued_bytes.store(control.totals.bytes, Ordering::Relaxed);
     }
 
-    /// When a will, a delayed message, a broadcast or an expiry is due next; `None` for never.
+    /// When a will, a delayed message, a slice or an expiry is due next; `None` for never.
     #[must_use]
     pub fn next_due(&self) -> Option<Millis> {
-        if !self.control().broadcasts.is_empty() {
+        if self.control().is_unfinished() {
             return Some(Millis(0));
         }
         let due = self.shards.iter().filter_map(|shard| lock(shard).next_due());
         due.chain(self.control().delayed.next()).min()
     }
 
-    /// The processes that have sessions' clients or members of feeds.
+    /// The processes that have sessions' clients or members of feeds, unless they are known to be gone.
     #[must_use]
     pub fn processes(&self) -> Vec<(NodeId, u64)> {
         let mut processes = self.feeds.processes();
-        processes.extend(self.control().held.keys());
+        let control = self.control();
+        processes.extend(control.held.keys().filter(|it| !control.sweeps.is_leaving(**it)));
         processes.sort_unstable();
         processes.dedup();
         processes
@@ -321,13 +322,9 @@ impl SessionStore {
         self.version.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// Adds a session with everything that follows from it.
+    /// Adds a session that has no Subscriptions.
     pub(super) fn insert(&self, control: &mut Control, record: Arc<SessionRecord>) {
         control.enter(&record);
-        if !record.subscriptions.is_empty() {
-            self.write_index().enter(&record);
-            self.index_changed();
-        }
         self.shard(record.client_id.as_str()).insert(record);
     }
 
@@ -337,49 +334,25 @@ impl SessionStore {
         control: &mut Control,
         client_id: &str,
     ) -> Option<Arc<SessionRecord>> {
-        let record = self.shard(client_id).remove(client_id)?;
+        let number = shard_of(client_id);
+        let mut shard = self.shard_at(number);
+        let slot = shard.slot_of(client_id)?;
+        let mut has_changed = false;
+        for ended in shard.table.at(slot)?.subscriptions.iter() {
+            has_changed |= self.write_index().remove(&shard.table, Place::new(number, slot), ended);
+        }
+        if has_changed {
+            self.index_changed();
+        }
+        let record = shard.remove(slot)?;
         control.totals.sessions -= 1;
         control.let_go(record.holder);
         if record.holder.is_none() {
             control.comes_back(&record);
         }
         control.count((record.messages, record.bytes), (0, 0));
-        if !record.subscriptions.is_empty() {
-            self.write_index().forget(&record);
-            self.index_changed();
-        }
+        control.broadcasts.session_ended(&record.client_id);
         Some(record)
-    }
-
-    /// Replaces everything. Whoever asks for routes meanwhile gets those of before.
-    pub(super) fn replace(
-        &self,
-        mut control: Control,
-        records: Vec<Arc<SessionRecord>>,
-        turns: Turns,
-    ) {
-        let mut index = Index::new(self.seed);
-        let mut shards: [Shard; SHARDS] = std::array::from_fn(|_| Shard::new(self.seed));
-        for record in records {
-            control.enter(&record);
-            index.enter(&record);
-            shards[shard_of(record.client_id.as_str())].insert(record);
-        }
-        for (key, last) in turns {
-            if let Some(group) = index.groups.get_mut(&key) {
-                group.last = Some(last);
-            }
-        }
-        let mut current = self.control();
-        let SessionTotals { operations, full, expired, .. } = current.totals;
-        control.totals = SessionTotals { operations, full, expired, ..control.totals };
-        self.publish_totals(&control);
-        std::mem::replace(&mut *current, control).judge.into_iter().for_each(Waker::wake);
-        for (place, shard) in self.shards.iter().zip(shards) {
-            *lock(place) = shard;
-        }
-        *self.write_index() = index;
-        self.index_changed();
     }
 }
 

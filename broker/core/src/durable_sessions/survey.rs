@@ -1,11 +1,16 @@
 //! Subscriptions, receivers and delayed messages of the replicated state, for an administrator. A lock
 //! is held for one short step at a time. Pure.
 
+use std::collections::VecDeque;
+use std::sync::{Arc, MutexGuard};
+
 use broker_policy::{Action, Policy};
 
 use super::SHARDS;
 use super::record::SessionRecord;
+use super::sessions::Shard;
 use super::store::SessionStore;
+use super::table::Slot;
 use crate::codec::packet::SubscriptionOptions;
 use crate::survey::{
     DELAYED_STEP, DelayedKey, HeldMessage, Holder, STEP_WORK, SubscriptionVisitor, show,
@@ -98,23 +103,54 @@ impl SessionStore {
     }
 
     /// Visits each shard's sessions in order. `visit` returns its work, or `None` to leave the shard.
-    /// The shards take turns, because a lock that is taken again at once starves those who wait.
-    fn walk(&self, first: &str, mut visit: impl FnMut(&SessionRecord) -> Option<usize>) {
-        let mut cursors = vec![Some(first.to_owned()); SHARDS];
-        while cursors.iter().any(Option::is_some) {
-            for (number, cursor) in cursors.iter_mut().enumerate() {
-                let Some(first) = cursor.take() else { continue };
-                let (shard, mut work) = (self.shard_at(number), 0);
-                for record in shard.get(&first).into_iter().chain(shard.iter_after(Some(&first))) {
-                    if work >= STEP_WORK {
-                        *cursor = Some(record.client_id.as_str().to_owned());
-                        break;
-                    }
-                    let Some(done) = visit(record) else { break };
-                    work += 1 + done;
+    pub(super) fn walk(&self, first: &str, mut visit: impl FnMut(&SessionRecord) -> Option<usize>) {
+        self.in_turns(0..SHARDS, first.to_owned(), |_, shard, first| {
+            let mut records = shard
+                .get(&first)
+                .into_iter()
+                .chain(shard.iter_after(Some(&first)))
+                .filter(|it| !it.is_remnant());
+            let (mut work, mut long) = (0, None);
+            while work < STEP_WORK && long.is_none() {
+                let record = records.next()?;
+                match record.queue.len() > STEP_WORK {
+                    true => long = Some(Arc::clone(record)),
+                    false => work += 1 + visit(record)?,
                 }
             }
+            let next = records.next().map(|record| record.client_id.as_str().to_owned());
+            // A visitor may read a whole queue, so a long one is shown without the lock.
+            drop(records);
+            drop(shard);
+            long.map_or(Some(0), |record| visit(&record)).and(next)
+        });
+    }
+
+    /// Takes steps in each of these shards, until one returns no cursor. The shards take turns, because
+    /// a lock that is taken again at once starves those who wait.
+    pub(super) fn in_turns<C: Clone>(
+        &self,
+        shards: impl Iterator<Item = usize>,
+        first: C,
+        mut step: impl FnMut(usize, MutexGuard<'_, Shard>, C) -> Option<C>,
+    ) {
+        let mut turns: VecDeque<_> = shards.map(|number| (number, first.clone())).collect();
+        while let Some((number, cursor)) = turns.pop_front() {
+            turns.extend(step(number, self.shard_at(number), cursor).map(|next| (number, next)));
         }
+    }
+
+    /// Shows each session with the number of its shard, in the order that memory is read fastest.
+    pub(super) fn scan(&self, mut visit: impl FnMut(usize, Slot, &SessionRecord)) {
+        self.in_turns(0..SHARDS, 0, |number, shard, first: Slot| {
+            let end = shard.table.slot_count().min(first as usize + STEP_WORK);
+            for slot in first..end as Slot {
+                if let Some(record) = shard.table.at(slot) {
+                    visit(number, slot, record);
+                }
+            }
+            (end < shard.table.slot_count()).then_some(end as Slot)
+        });
     }
 }
 

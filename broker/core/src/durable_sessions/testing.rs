@@ -38,6 +38,52 @@ impl Machine {
         }
     }
 
+    /// Connected devices `d0000`… of the user `fleet`, each with the filter `all/#`, one of its own,
+    /// and a will. A step may serve 100.
+    pub(super) fn fleet(devices: usize) -> Self {
+        let mut machine = Self::new();
+        machine.store.at_once = 100;
+        machine.store.set_feature_level(FEATURE_LEVEL_MAX);
+        // Slots then have another order than identifiers, until a snapshot is read.
+        for number in (0..devices).rev() {
+            machine.connect_device(&format!("d{number:04}"), false);
+        }
+        machine
+    }
+
+    pub(super) fn connect_device(&mut self, id: &str, clean_start: bool) -> SessionBatchResult {
+        let will = message(&format!("gone/{id}"), id, QoS::AtLeastOnce);
+        let will = WillForm {
+            message: MessageForm::of(&will),
+            message_expiry_seconds: None,
+            delay_seconds: 0,
+        };
+        let filters = [&format!("own/{id}/+"), "all/#"];
+        self.run(&[Operation::Attach(AttachForm {
+            username: Some("fleet"),
+            clean_start,
+            will: Some(will),
+            subscriptions: filters.map(|filter| subscription(filter, QoS::AtLeastOnce)).into(),
+            ..attach_form(id)
+        })])
+    }
+
+    /// Takes one slice, if something is due.
+    pub(super) fn step(&mut self) -> Option<SessionBatchResult> {
+        self.store.next_due().filter(|at| *at <= self.now)?;
+        Some(self.run(&[Operation::Expire { sessions_max: 1_000 }]))
+    }
+
+    /// Takes all slices, and gives the greatest change of a total in one of them.
+    pub(super) fn settle(&mut self, total: fn(SessionTotals) -> u64) -> u64 {
+        let (mut before, mut most) = (total(self.store.totals()), 0);
+        while self.step().is_some() {
+            let after = total(self.store.totals());
+            (before, most) = (after, most.max(after.abs_diff(before)));
+        }
+        most
+    }
+
     pub(super) fn batch(&mut self, operations: &[Operation<'_>]) -> SessionBatch {
         self.seq += 1;
         let mut encoded = Vec::new();
@@ -168,8 +214,15 @@ impl Machine {
     }
 }
 
+/// How often something looks at a record.
+pub(super) fn looks<T>(action: impl FnOnce() -> T) -> usize {
+    table::LOOKS.set(0);
+    action();
+    table::LOOKS.get()
+}
+
 fn open_policy() -> Policy {
-    use broker_policy::{DefaultAccess, Group, Record, Settings};
+    use broker_policy::{Client, DefaultAccess, Group, Record, Settings};
     let default_access = DefaultAccess {
         publish_client_send: true,
         publish_client_receive: true,
@@ -179,6 +232,7 @@ fn open_policy() -> Policy {
     let anonymous_group = Some("anyone".to_owned());
     Policy::from_records([
         Record::Settings(Settings { default_access, anonymous_group, ..Settings::default() }),
+        Record::Client(Client { username: "fleet".into(), ..Client::default() }),
         Record::Group(Group { name: "anyone".into(), ..Group::default() }),
     ])
     .unwrap()

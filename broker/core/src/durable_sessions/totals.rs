@@ -19,19 +19,17 @@ pub struct ShardTotals {
 }
 
 impl SessionStore {
-    /// How much each shard holds, by its number. Each is looked at for itself, and looking takes
-    /// time with its sessions.
+    /// How much each shard holds, by its number. It reads every session, in short steps.
     pub fn shard_totals(&self) -> impl ExactSizeIterator<Item = ShardTotals> + '_ {
-        (0..SHARDS).map(|number| {
-            let mut totals = ShardTotals::default();
-            for record in self.shard_at(number).iter() {
-                totals.sessions += 1;
-                totals.connected += u64::from(record.holder.is_some());
-                totals.subscriptions += record.subscriptions.len() as u64;
-                totals.messages += record.messages;
-                totals.bytes += record.bytes;
-            }
-            totals
-        })
+        let mut all = [ShardTotals::default(); SHARDS];
+        self.scan(|number, _, record| {
+            let totals = &mut all[number];
+            totals.sessions += 1;
+            totals.connected += u64::from(record.holder.is_some());
+            totals.subscriptions += record.subscriptions.len() as u64;
+            totals.messages += record.messages;
+            totals.bytes += record.bytes;
+        });
+        all.into_iter()
     }
 }

@@ -38,7 +38,7 @@ impl SessionStore {
         waker: &Waker,
     ) -> Vec<Unjudged> {
         let (mut control, mut found, mut bytes) = (self.control(), Vec::new(), 0);
-        for (&number, held) in control.delayed.unjudged().iter().take(count_max) {
+        for &(number, ref held) in control.delayed.unjudged().iter().take(count_max) {
             let stamp = Stamp::of(now, held.client_id.as_str(), held.username.as_deref());
             found.push(Unjudged { number, stamp, message: Arc::clone(&held.message) });
             bytes += held.message.bytes();
@@ -54,9 +54,8 @@ impl SessionStore {
     #[must_use]
     pub fn unjudged_numbers(&self) -> Option<(u64, u64)> {
         let control = self.control();
-        let mut numbers = control.delayed.unjudged().keys();
-        let first = *numbers.next()?;
-        Some((first, *numbers.next_back().unwrap_or(&first)))
+        let all = control.delayed.unjudged();
+        Some((all.first()?.0, all.last()?.0))
     }
 }
 

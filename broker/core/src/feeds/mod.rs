@@ -161,10 +161,11 @@ impl FeedStore {
     }
 
     /// Replaces everything by a snapshot's.
-    pub(crate) fn replace(&self, state: FeedsState) {
+    pub(crate) fn replace(&self, state: FeedsState) -> FeedsState {
         self.index(&state);
         let mut earlier = std::mem::replace(&mut *self.state(), state);
         earlier.feeds.iter_mut().flat_map(Feed::take_wakers).for_each(Waker::wake);
+        earlier
     }
 
     pub(crate) fn index(&self, state: &FeedsState) {

@@ -40,7 +40,15 @@ impl ByUser {
 
     /// The slots of these users, and perhaps of others: the caller compares the names.
     pub(crate) fn slots(&self, users: &BTreeSet<UserHash>) -> impl Iterator<Item = SessionSlot> {
-        let own = users.iter().flat_map(|&user| self.0.range((user, 0)..=(user, SessionSlot::MAX)));
-        own.map(|(_, slot)| *slot)
+        users.iter().flat_map(|&user| self.slots_from(user, 0))
+    }
+
+    /// The same of one user, from a slot on.
+    pub(crate) fn slots_from(
+        &self,
+        user: UserHash,
+        first: SessionSlot,
+    ) -> impl Iterator<Item = SessionSlot> {
+        self.0.range((user, first)..=(user, SessionSlot::MAX)).map(|(_, slot)| *slot)
     }
 }

@@ -173,6 +173,36 @@ impl<'a> ClientPage<'a> {
         None
     }
 
+    /// The query, if it takes every absent session, in the order of Client Identifiers.
+    #[must_use]
+    pub fn plain_query(&self) -> Option<&ClientQuery> {
+        let query = &*self.query;
+        let takes_all =
+            query.search.is_none() && query.username.is_none() && query.connected != Some(true);
+        (takes_all && query.order == ClientOrder::Id && !query.by_queue).then_some(query)
+    }
+
+    /// One short step of a [plain query](Self::plain_query), for sessions that come in its order. Those
+    /// behind the page's end are counted and not read. Gives the identifier that the next step begins
+    /// behind, or `None` after the last one.
+    pub fn offer_sorted<S, C: ListedClient>(
+        &mut self,
+        mut slots: impl Iterator<Item = S>,
+        session_at: impl Fn(S) -> Option<C>,
+    ) -> Option<String> {
+        let mut last = None;
+        for _ in 0..BATCH {
+            let Some(client) = session_at(slots.next()?) else { continue };
+            if self.end.as_ref().is_some_and(|(_, end)| client.client_id() > end.as_str()) {
+                self.more += 1 + slots.count() as u64;
+                return None;
+            }
+            last = Some(client.client_id().to_owned());
+            self.consider(client);
+        }
+        last
+    }
+
     /// Touches what the query will read of a session, and gives the bytes of its text. A listing
     /// spends its time waiting for memory, and in so short a loop the waits of many sessions overlap.
     fn fetch(&self, client: &impl ListedClient) -> usize {

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use bytes::{Buf, Bytes};
 use serde::de::DeserializeOwned;
 
-use super::SessionsSnapshot;
 use super::form::{form_of, record_of};
 use super::write::Places;
+use super::{Records, SessionsSnapshot};
 use crate::durable_sessions::delayed::Delayed;
 use crate::durable_sessions::record::Entry;
 use crate::router::Message;
@@ -51,7 +51,7 @@ impl SessionsSnapshot {
             messages.push(StoredMessage::new(Arc::new(take::<Message>(bytes)?)));
         }
         let count = bytes.try_get_u64_le().ok()?;
-        let mut records = Vec::new();
+        let mut records = Records::default();
         for _ in 0..count {
             records.push(Arc::new(record_of(take(bytes)?, &messages)?));
         }

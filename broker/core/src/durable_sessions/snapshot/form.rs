@@ -117,10 +117,12 @@ pub(super) fn record_of(form: RecordForm, messages: &[StoredMessage]) -> Option<
         attachment: form.attachment,
         holder: form.holder,
         expires_at: form.expires_at,
-        will: form.will.map(|will| StoredWill {
-            message: Arc::new(will.message),
-            message_expiry_seconds: will.message_expiry_seconds,
-            delay_seconds: will.delay_seconds,
+        will: form.will.map(|will| {
+            Box::new(StoredWill {
+                message: Arc::new(will.message),
+                message_expiry_seconds: will.message_expiry_seconds,
+                delay_seconds: will.delay_seconds,
+            })
         }),
         will_at: form.will_at,
         subscriptions: form.subscriptions.into(),

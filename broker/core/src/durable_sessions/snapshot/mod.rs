@@ -6,7 +6,7 @@
 //! message by its place among all of them.
 //! Behind the sessions stand the delayed messages: `[u64 last number][u64 messages]`, then per
 //! message `[u32 length][message]`. What has a length in front is postcard. From feature level 5 on, the
-//! feeds follow (`feeds.rs`), and from level 7 on `[u32 length][broadcasts]`.
+//! feeds follow (`feeds.rs`), and from level 7 on `[u32 length][broadcasts][u32 length][sweeps]`.
 
 mod earlier;
 mod feeds;
@@ -17,12 +17,13 @@ mod write;
 
 use std::sync::Arc;
 
-use super::SHARDS;
 use super::broadcast::Broadcasts;
 use super::control::Control;
 use super::delayed::Delayed;
-use super::record::SessionRecord;
+use super::install::PreparedSessions;
 use super::store::SessionStore;
+use super::sweep::Sweeps;
+use super::table::Records;
 use crate::feeds::FeedsState;
 use crate::stored::StoredMessage;
 
@@ -33,10 +34,10 @@ pub use plain::PlainSession;
 #[derive(Debug, Clone, Default)]
 pub struct SessionsSnapshot {
     control: ControlForm,
-    /// In the order of shards and Client Identifiers.
-    records: Vec<Arc<SessionRecord>>,
+    records: Records,
     delayed: Delayed,
     broadcasts: Broadcasts,
+    sweeps: Sweeps,
     feeds: FeedsState,
     /// Messages that were read into memory, as the file is of an earlier version.
     in_memory: Vec<StoredMessage>,
@@ -47,7 +48,7 @@ impl SessionStore {
     pub(crate) fn snapshot(&self) -> SessionsSnapshot {
         let control = self.control();
         let index = self.read_index();
-        let last = |(key, group): (&Arc<str>, &super::index::Group)| {
+        let last = |(key, group): (&Arc<str>, &super::group::Group)| {
             group.last.as_ref().map(|last| (Arc::clone(key), last.clone()))
         };
         let form = ControlForm {
@@ -57,30 +58,34 @@ impl SessionStore {
         };
         let (delayed, broadcasts) = (control.delayed.clone(), control.broadcasts.clone());
         drop(index);
-        let mut records = Vec::new();
-        for number in 0..SHARDS {
-            records.extend(self.shard_at(number).iter().cloned());
-        }
+        let records = Records(Arc::new(std::array::from_fn(|at| self.shard_at(at).table.clone())));
         let feeds = self.feeds().state().clone();
         SessionsSnapshot {
             control: form,
             records,
             delayed,
             broadcasts,
+            sweeps: control.sweeps.clone(),
             feeds,
             in_memory: Vec::new(),
         }
     }
 
-    /// Replaces everything by a snapshot's.
-    pub(crate) fn install(&self, snapshot: SessionsSnapshot) {
+    /// Builds what [`Self::swap`] needs. It takes long, and locks no session.
+    pub(crate) fn prepare(&self, snapshot: SessionsSnapshot) -> PreparedSessions {
         let ControlForm { attachments, proposers, turns } = snapshot.control;
-        let (delayed, broadcasts) = (snapshot.delayed, snapshot.broadcasts);
-        let control = Control { attachments, proposers, delayed, broadcasts, ..Control::default() };
-        self.replace(control, snapshot.records, turns);
-        self.feeds().replace(snapshot.feeds);
+        let SessionsSnapshot { records, delayed, broadcasts, sweeps, feeds, .. } = snapshot;
+        let control =
+            Control { attachments, proposers, delayed, broadcasts, sweeps, ..Control::default() };
         for message in snapshot.in_memory {
             self.messages().kept(&message);
         }
+        PreparedSessions::new(self.seed, control, records, turns, feeds)
+    }
+
+    /// Replaces everything by a snapshot's.
+    #[cfg(test)]
+    pub(crate) fn install(&self, snapshot: SessionsSnapshot) {
+        self.swap(self.prepare(snapshot));
     }
 }

@@ -3,9 +3,9 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use super::{ControlForm, SessionsSnapshot};
+use super::{ControlForm, Records, SessionsSnapshot};
+use crate::durable_sessions::packet_id_of;
 use crate::durable_sessions::record::{Entry, Progress, SPAN_MAX, SessionRecord};
-use crate::durable_sessions::{packet_id_of, shard_of};
 use crate::router::Message;
 use crate::session::{DeliveryState, InFlightState, SessionState};
 use crate::stored::{MessageLost, StoredMessage};
@@ -33,15 +33,13 @@ impl SessionsSnapshot {
     pub(crate) fn from_plain(sessions: &[PlainSession]) -> Self {
         let mut shared = Shared::new();
         let numbered = (1..).zip(sessions);
-        let mut records: Vec<_> = numbered
+        let records: Records = numbered
             .map(|(attachment, session)| SessionRecord {
                 attachment,
                 ..record(session, &mut shared)
             })
             .map(Arc::new)
             .collect();
-        records
-            .sort_by_key(|record| (shard_of(record.client_id.as_str()), record.client_id.clone()));
         let control = ControlForm { attachments: records.len() as u64, ..ControlForm::default() };
         Self { control, records, ..Self::default() }
     }
@@ -49,7 +47,12 @@ impl SessionsSnapshot {
     /// The sessions with their messages in memory, without wills.
     pub(crate) fn to_plain(&self) -> Result<Vec<PlainSession>, MessageLost> {
         let mut loaded = HashMap::new();
-        self.records.iter().map(|record| plain(record, &mut loaded)).collect()
+        let with_broadcasts = |record: &Arc<SessionRecord>| {
+            let mut session = plain(record, &mut loaded)?;
+            session.state.queue.extend(self.broadcasts.owed_to(record));
+            Ok(session)
+        };
+        self.records.iter().filter(|record| !record.is_remnant()).map(with_broadcasts).collect()
     }
 }
 

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use bytes::Buf;
 
-use super::SessionsSnapshot;
 use super::form::{ClaimedForm, record_of};
+use super::{Records, SessionsSnapshot};
 use crate::cluster_state::Feature;
 use crate::durable_sessions::delayed::Delayed;
 use crate::durable_sessions::record::SessionRecord;
@@ -24,7 +24,7 @@ impl SessionsSnapshot {
         let control = reader.take_part()?;
         let count = reader.take(8)?.get_u64_le();
         let mut messages = Vec::new();
-        let mut records = Vec::new();
+        let mut records = Records::default();
         for _ in 0..count {
             let new = reader.take(4)?.get_u32_le();
             for _ in 0..new {
@@ -54,7 +54,11 @@ impl SessionsSnapshot {
             true => reader.take_part()?,
             false => Default::default(),
         };
-        Some(Self { control, records, delayed, broadcasts, feeds, in_memory: Vec::new() })
+        let sweeps = match Feature::Sweeps.is_in(feature_level) {
+            true => reader.take_part()?,
+            false => Default::default(),
+        };
+        Some(Self { control, records, delayed, broadcasts, sweeps, feeds, in_memory: Vec::new() })
     }
 }
 

@@ -64,6 +64,9 @@ impl SessionsSnapshot {
         if Feature::Broadcasts.is_in(feature_level) {
             sink.put_part(&self.broadcasts)?;
         }
+        if Feature::Sweeps.is_in(feature_level) {
+            sink.put_part(&self.sweeps)?;
+        }
         Ok(())
     }
 

@@ -1,0 +1,189 @@
+//! A sorted list of any length, in chunks that are copied on write. Pure.
+//!
+//! Unlike a B-tree of the standard library, it gets its order with each call. So an item may be a
+//! small number that stands for a key elsewhere. A clone costs one pointer for each chunk.
+
+use std::cmp::Ordering;
+use std::sync::Arc;
+
+/// The most items of a chunk.
+const CHUNK: usize = 256;
+
+/// Distinct items in order. Each `order` compares an item with the one that is sought.
+#[derive(Debug, Clone)]
+pub(crate) struct Sorted<T> {
+    /// None is empty.
+    chunks: Vec<Arc<Vec<T>>>,
+    len: usize,
+}
+
+impl<T> Default for Sorted<T> {
+    fn default() -> Self {
+        Self { chunks: Vec::new(), len: 0 }
+    }
+}
+
+impl<T: Clone> Sorted<T> {
+    pub(crate) const fn len(&self) -> usize {
+        self.len
+    }
+
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    pub(crate) fn first(&self) -> Option<&T> {
+        self.chunks.first()?.first()
+    }
+
+    pub(crate) fn last(&self) -> Option<&T> {
+        self.chunks.last()?.last()
+    }
+
+    /// The item at a position.
+    pub(crate) fn nth(&self, mut position: usize) -> Option<&T> {
+        for chunk in &self.chunks {
+            match position.checked_sub(chunk.len()) {
+                Some(behind) => position = behind,
+                None => return chunk.get(position),
+            }
+        }
+        None
+    }
+
+    pub(crate) fn get(&self, order: impl Fn(&T) -> Ordering) -> Option<&T> {
+        let (chunk, at) = self.seek(|item| order(item).is_lt());
+        self.chunks.get(chunk)?.get(at).filter(|item| order(item).is_eq())
+    }
+
+    /// Adds an item, and returns the equal one that it replaces.
+    pub(crate) fn insert(&mut self, item: T, order: impl Fn(&T) -> Ordering) -> Option<T> {
+        let (number, at) = self.seek(|item| order(item).is_lt());
+        if self.chunks.is_empty() {
+            self.chunks = vec![Arc::default()];
+        }
+        let chunk = Arc::make_mut(&mut self.chunks[number]);
+        if let Some(equal) = chunk.get_mut(at).filter(|item| order(item).is_eq()) {
+            return Some(std::mem::replace(equal, item));
+        }
+        if chunk.len() == chunk.capacity() {
+            // Doubling would leave a third of the memory unused.
+            chunk.reserve_exact(chunk.len().clamp(1, CHUNK / 8));
+        }
+        chunk.insert(at, item);
+        self.len += 1;
+        if chunk.len() == CHUNK {
+            let halves: Vec<_> =
+                chunk.chunks(CHUNK / 2).map(|half| Arc::new(half.to_vec())).collect();
+            self.chunks.splice(number..=number, halves);
+        }
+        None
+    }
+
+    pub(crate) fn remove(&mut self, order: impl Fn(&T) -> Ordering) -> Option<T> {
+        let (number, at) = self.seek(|item| order(item).is_lt());
+        self.chunks.get(number)?.get(at).filter(|item| order(item).is_eq())?;
+        let chunk = Arc::make_mut(&mut self.chunks[number]);
+        let item = chunk.remove(at);
+        self.len -= 1;
+        if chunk.is_empty() {
+            self.chunks.remove(number);
+        } else if chunk.len() < chunk.capacity() / 4 {
+            chunk.shrink_to_fit();
+        }
+        Some(item)
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &T> + Clone {
+        self.chunks.iter().flat_map(|chunk| chunk.iter())
+    }
+
+    pub(crate) fn append_to(&self, into: &mut Vec<T>) {
+        self.chunks.iter().for_each(|chunk| into.extend_from_slice(chunk));
+    }
+
+    /// The items behind those that are passed, which must be the first ones.
+    pub(crate) fn behind(
+        &self,
+        is_passed: &dyn Fn(&T) -> bool,
+    ) -> impl Iterator<Item = &T> + use<'_, T> {
+        let (number, at) = self.seek(is_passed);
+        let mut chunks = self.chunks[number..].iter();
+        let first = chunks.next().map_or(&[][..], |chunk| &chunk[at..]);
+        first.iter().chain(chunks.flat_map(|chunk| chunk.iter()))
+    }
+
+    /// The chunk and the position of the first item that is not passed, or the end of the last chunk.
+    fn seek(&self, is_passed: impl Fn(&T) -> bool) -> (usize, usize) {
+        let is_all_passed = |chunk: &Arc<Vec<T>>| chunk.last().is_some_and(&is_passed);
+        match self.chunks.split_last() {
+            None => (0, 0),
+            // Times and the sessions of a snapshot come in order.
+            Some((last, others)) if is_all_passed(last) => (others.len(), last.len()),
+            Some((_, others)) => {
+                let number = others.partition_point(is_all_passed);
+                (number, self.chunks[number].partition_point(&is_passed))
+            }
+        }
+    }
+}
+
+/// As a map.
+impl<K: Ord + Clone, V: Clone> Sorted<(K, V)> {
+    pub(crate) fn value(&self, key: &K) -> Option<&V> {
+        self.get(|(other, _)| other.cmp(key)).map(|(_, value)| value)
+    }
+
+    pub(crate) fn set(&mut self, key: &K, value: V) {
+        self.insert((key.clone(), value), |(other, _)| other.cmp(key));
+    }
+
+    pub(crate) fn take(&mut self, key: &K) -> Option<V> {
+        self.remove(|(other, _)| other.cmp(key)).map(|(_, value)| value)
+    }
+}
+
+impl<T: Clone + serde::Serialize> serde::Serialize for Sorted<T> {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(Vec::from_iter(self.iter()))
+    }
+}
+
+impl<'de, T: Clone + serde::Deserialize<'de>> serde::Deserialize<'de> for Sorted<T> {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let items = Vec::<T>::deserialize(deserializer)?;
+        let chunks = items.chunks(CHUNK / 2).map(|chunk| Arc::new(chunk.to_vec())).collect();
+        Ok(Self { chunks, len: items.len() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+
+    #[test]
+    fn it_behaves_as_a_map_and_a_clone_stays_as_it_was() {
+        let (mut sorted, mut map, mut clones) = (Sorted::default(), BTreeMap::new(), Vec::new());
+        for step in 0..12_000_usize {
+            let key = step * 7_919 % 2_003;
+            if step % 3 == 0 || step > 9_000 {
+                assert_eq!(sorted.take(&key), map.remove(&key));
+            } else {
+                sorted.set(&key, step);
+                map.insert(key, step);
+            }
+            assert_eq!(sorted.value(&(key + 1)), map.get(&(key + 1)));
+            if step % 500 == 0 {
+                clones.push((sorted.clone(), Vec::from_iter(map.clone()), key));
+            }
+        }
+        assert!(sorted.chunks.is_empty());
+        for (clone, list, key) in clones {
+            assert!(clone.iter().eq(&list) && clone.chunks.iter().all(|it| it.len() < CHUNK));
+            assert!(clone.behind(&|it| it.0 <= key).eq(list.iter().filter(|it| it.0 > key)));
+            assert_eq!((clone.len(), clone.nth(key)), (list.len(), list.get(key)));
+        }
+    }
+}
