@@ -5,6 +5,7 @@ use std::sync::Arc;
 use crate::codec::packet::SubscriptionOptions;
 use crate::interest::InterestSeq;
 use crate::session::SessionSlot;
+use crate::sorted::Sorted;
 use crate::types::{QoS, SubscriptionId};
 
 /// A session's Subscription as the router keeps it.
@@ -45,12 +46,20 @@ pub(super) enum Wanted {
     Everything,
 }
 
+#[derive(Debug)]
+enum Subscribers {
+    /// A device's own filter needs no list.
+    Single(Option<Subscriber>),
+    /// By session. Joining or leaving a filter of a whole fleet moves one chunk.
+    Many(Box<Sorted<Subscriber>>),
+}
+
 /// A filter's subscribers in this engine.
 #[derive(Debug)]
 pub(super) struct FilterEntry {
     pub(super) filter: Arc<str>,
-    /// Sorted by session; a session stands here once.
-    subscribers: Vec<Subscriber>,
+    /// A session stands here once.
+    subscribers: Subscribers,
     /// How many of them the replicated state serves.
     served_by_state: usize,
     /// The interest change that told others of what is wanted.
@@ -61,18 +70,28 @@ impl FilterEntry {
     pub(super) fn new(filter: &str) -> Self {
         Self {
             filter: filter.into(),
-            subscribers: Vec::new(),
+            subscribers: Subscribers::Single(None),
             served_by_state: 0,
             interest_seq: InterestSeq(0),
         }
     }
 
-    pub(super) fn subscribers(&self) -> &[Subscriber] {
-        &self.subscribers
+    pub(super) fn append_subscribers(&self, into: &mut Vec<Subscriber>) {
+        match &self.subscribers {
+            Subscribers::Single(one) => into.extend(one),
+            Subscribers::Many(all) => all.append_to(into),
+        }
+    }
+
+    fn count(&self) -> usize {
+        match &self.subscribers {
+            Subscribers::Single(one) => one.iter().len(),
+            Subscribers::Many(all) => all.len(),
+        }
     }
 
     pub(super) fn wanted(&self) -> Wanted {
-        match self.subscribers.len() {
+        match self.count() {
             0 => Wanted::Nothing,
             count if count == self.served_by_state => Wanted::QoS0,
             _ => Wanted::Everything,
@@ -80,34 +99,36 @@ impl FilterEntry {
     }
 
     pub(super) fn is_unused(&self) -> bool {
-        self.subscribers.is_empty()
+        self.count() == 0
     }
 
     /// Adds the session's Subscription, or replaces it.
     pub(super) fn insert(&mut self, subscriber: Subscriber) {
         self.served_by_state += usize::from(subscriber.is_served_by_state);
-        match self.place(subscriber.session) {
-            Ok(at) => {
-                let earlier = std::mem::replace(&mut self.subscribers[at], subscriber);
-                self.served_by_state -= usize::from(earlier.is_served_by_state);
+        let add = |all: &mut Sorted<Subscriber>, new: Subscriber| {
+            all.insert(new, |other| other.session.cmp(&new.session))
+        };
+        let earlier = match &mut self.subscribers {
+            Subscribers::Single(Some(first)) if first.session != subscriber.session => {
+                let mut all = Sorted::default();
+                add(&mut all, *first);
+                add(&mut all, subscriber);
+                self.subscribers = Subscribers::Many(Box::new(all));
+                None
             }
-            Err(at) => self.subscribers.insert(at, subscriber),
-        }
+            Subscribers::Single(one) => one.replace(subscriber),
+            Subscribers::Many(all) => add(all, subscriber),
+        };
+        self.served_by_state -= usize::from(earlier.is_some_and(|it| it.is_served_by_state));
     }
 
     /// Takes the session's Subscription out; `false` when there was none.
     pub(super) fn remove(&mut self, session: SessionSlot) -> bool {
-        match self.place(session) {
-            Ok(at) => {
-                let earlier = self.subscribers.remove(at);
-                self.served_by_state -= usize::from(earlier.is_served_by_state);
-                true
-            }
-            Err(_) => false,
-        }
-    }
-
-    fn place(&self, session: SessionSlot) -> Result<usize, usize> {
-        self.subscribers.binary_search_by_key(&session, |subscriber| subscriber.session)
+        let earlier = match &mut self.subscribers {
+            Subscribers::Single(one) => one.take_if(|it| it.session == session),
+            Subscribers::Many(all) => all.remove(|other| other.session.cmp(&session)),
+        };
+        self.served_by_state -= usize::from(earlier.is_some_and(|it| it.is_served_by_state));
+        earlier.is_some()
     }
 }

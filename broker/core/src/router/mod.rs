@@ -319,8 +319,7 @@ impl Router {
         (route.remote, route.remote_above_qos0) = (others.all, others.above_qos0);
         let matched = &mut self.matched;
         if may_be_wanted_here {
-            self.filters
-                .for_each_match(topic, |entry| matched.extend_from_slice(entry.subscribers()));
+            self.filters.for_each_match(topic, |entry| entry.append_subscribers(matched));
         }
         route.fill(matched, sessions);
         route.groups.clear();
