@@ -21,7 +21,7 @@ use tokio::sync::watch;
 use super::link_types::{LinkError, PeerHandler};
 use super::links::Links;
 use crate::storage::{
-    Completion, GroupId, LogRecord, LogWriter, NewSnapshot, SnapshotError, SnapshotFile,
+    Completion, GroupId, LogRecord, LogWriter, NewSnapshot, Segments, SnapshotError, SnapshotFile,
     SnapshotStore, SpillStore,
 };
 use crate::threads::Clock;
@@ -37,7 +37,7 @@ pub trait Environment: Debug + Clone + Copy + Default + Ord + Send + Sync + 'sta
     /// Where snapshots are kept.
     type Snapshots: SnapshotStorage;
     /// Where queued messages are kept that memory has no room for.
-    type Messages: MessageStore + Clone + 'static;
+    type Messages: MessageStore + AsRef<Arc<Segments>> + Clone + 'static;
     /// Tells what time it is.
     type Clock: WallClock;
 

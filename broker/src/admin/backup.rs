@@ -11,6 +11,8 @@ use axum::{Extension, Json};
 use broker_admin_api::AdminRole::Administrator;
 use broker_admin_api::{BackupHeader, Reason, Restored, path};
 use broker_backup::{BackupError, BackupReader, BackupWriter};
+use broker_cluster::{Environment as _, Process};
+use broker_core::stored::FileRange;
 use broker_records::Actor;
 use broker_records::audit::Note;
 use futures::{Stream, StreamExt as _};
@@ -206,7 +208,9 @@ async fn receive(
     context: &AdminContext,
     allow_foreign: bool,
     request: Request,
-) -> Result<(BackupHeader, Bytes), Refusal> {
+) -> Result<(BackupHeader, FileRange), Refusal> {
+    let meta = context.meta.clone();
+    let mut file = on_disk(move || meta.spool()).await?;
     let mut reader = BackupReader::default();
     let mut pieces = request.into_body().into_data_stream();
     let mut is_known = false;
@@ -229,8 +233,23 @@ async fn receive(
             check_origin(context, header, allow_foreign)?;
             is_known = true;
         }
+        let state = reader.take_state();
+        file = on_disk(move || file.write_all(&state).map(|()| file)).await?;
     }
-    Ok(reader.finish()?)
+    let (header, _) = reader.finish()?;
+    let content = on_disk(|| file.finish().map_err(io::Error::other)).await?;
+    Ok((header, content.range().clone()))
+}
+
+async fn on_disk<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> Result<T, Refusal> {
+    Process::blocking(work).await.map_err(|error| {
+        let message = format!(
+            "the backup can't be stored ({error}): the volume needs room for twice its size"
+        );
+        Refusal::new(Reason::Unavailable, message)
+    })
 }
 
 fn check_origin(

@@ -19,7 +19,7 @@ impl Metrics {
         page.single(
             Kind::Counter,
             "durable_spilled_bytes_total",
-            "Bytes of them written to disk, as memory had no room for them.",
+            "Bytes of them written to segment files, compaction included.",
             read(&spill.spilled_bytes),
         )?;
         page.single(

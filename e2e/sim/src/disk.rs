@@ -1,4 +1,4 @@
-//! A node's disk: a log of which a crash leaves what was synced, and one snapshot.
+//! A node's disk: a log of which a crash leaves what was synced, one snapshot, and segments.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -10,12 +10,13 @@ use broker_cluster::storage::{
     SnapshotContent, SnapshotError, SnapshotFile,
 };
 use broker_cluster::{GroupLog, SnapshotStorage};
-use broker_core::stored::{FileRange, MessageLost, MessageStore, StoredMessage};
+use broker_core::stored::FileRange;
 use bytes::Bytes;
 use tokio::sync::{Notify, watch};
 
 use crate::environment::{sleep, spawn};
 use crate::random::Random;
+use crate::segments::{self, Files};
 
 /// Time of an fsync in milliseconds, from and below.
 const SYNC: (u64, u64) = (1, 6);
@@ -38,6 +39,9 @@ struct State {
     /// What is being synced: a crash leaves some of it.
     in_flight: Vec<LogRecord>,
     snapshot: Option<SnapshotFile>,
+    files: Files,
+    /// Changes of snapshots and segments that succeed before the disk is full.
+    writes_left: u64,
     /// Number of the process that may use it; processes before it have ended.
     start: u64,
     is_slow: bool,
@@ -47,17 +51,6 @@ struct State {
     is_failing: bool,
 }
 
-/// Messages stay in memory; a slow disk does not keep up with them.
-impl MessageStore for Disk {
-    fn kept(&self, _message: &StoredMessage) {}
-
-    fn is_behind(&self) -> bool {
-        self.with(|state| state.is_slow)
-    }
-
-    fn lost(&self, _lost: &MessageLost) {}
-}
-
 impl Disk {
     pub(crate) fn new(random: Random) -> Self {
         Self(Arc::new(Mutex::new(State {
@@ -65,6 +58,8 @@ impl Disk {
             records: Vec::new(),
             in_flight: Vec::new(),
             snapshot: None,
+            files: Files::new(),
+            writes_left: u64::MAX,
             start: 0,
             is_slow: false,
             is_hung: false,
@@ -79,8 +74,8 @@ impl Disk {
     /// Opens the disk for a new process: the log's writer, what the log holds, the snapshots, and
     /// the number of the process.
     pub(crate) fn open(&self) -> (SimLog, RecoveredGroup, SimSnapshots, u64) {
+        let access = self.access();
         let (start, recovered) = self.with(|state| {
-            state.start += 1;
             let mut recovered = RecoveredGroup::default();
             for record in &state.records {
                 let is_in_order = recovered.take(record.clone());
@@ -90,7 +85,32 @@ impl Disk {
         });
         let log = SimLog { disk: self.clone(), start, queue: Arc::default(), wake: Arc::default() };
         spawn(log.clone().write());
-        (log, recovered, SimSnapshots { disk: self.clone(), start }, start)
+        (log, recovered, access, start)
+    }
+
+    /// Opens snapshots and segments for a new process.
+    pub(crate) fn access(&self) -> SimSnapshots {
+        self.with(|state| {
+            state.start += 1;
+            SimSnapshots { disk: self.clone(), start: state.start }
+        })
+    }
+
+    pub(crate) fn files<T>(&self, act: impl FnOnce(&mut Files) -> T) -> T {
+        self.with(|state| act(&mut state.files))
+    }
+
+    pub(crate) fn random(&self) -> u64 {
+        self.with(|state| state.random.number())
+    }
+
+    pub(crate) fn is_slow(&self) -> bool {
+        self.with(|state| state.is_slow)
+    }
+
+    #[cfg(test)]
+    pub(crate) fn allow_writes(&self, writes: u64) {
+        self.with(|state| state.writes_left = writes);
     }
 
     /// The process that uses the disk ends: what was not synced is lost, but for some of what was
@@ -100,6 +120,8 @@ impl Disk {
             state.start += 1;
             state.is_failing = false;
             state.is_hung = false;
+            state.writes_left = u64::MAX;
+            segments::crash(&mut state.files, &mut state.random);
             let mut in_flight = std::mem::take(&mut state.in_flight);
             let kept = state.random.place(in_flight.len() + 1);
             in_flight.truncate(kept);
@@ -265,11 +287,24 @@ impl GroupLog for SimLog {
     }
 }
 
-/// The snapshots of one process. A clone is the same.
+/// The snapshots and segments of one process. A clone is the same.
 #[derive(Debug, Clone)]
 pub(crate) struct SimSnapshots {
-    disk: Disk,
+    pub(crate) disk: Disk,
     start: u64,
+}
+
+impl SimSnapshots {
+    pub(crate) fn may_write(&self) -> io::Result<()> {
+        self.disk.with(|state| {
+            if state.start != self.start {
+                return Err(io::Error::other("the process has ended"));
+            }
+            state.writes_left =
+                state.writes_left.checked_sub(1).ok_or(io::ErrorKind::StorageFull)?;
+            Ok(())
+        })
+    }
 }
 
 impl SnapshotStorage for SimSnapshots {
@@ -303,8 +338,7 @@ impl io::Write for SimSnapshot {
 impl NewSnapshot for SimSnapshot {
     fn finish(self: Box<Self>) -> Result<SnapshotContent, SnapshotError> {
         let Self { snapshots, meta, content } = *self;
-        let bytes = content.len() as u64;
-        let range = FileRange::new(Arc::new(Bytes::from(content)), 0, bytes);
+        let range = FileRange::from(content);
         let content = SnapshotContent::in_place(range.clone());
         let replacing = SimReplace { snapshots, file: SnapshotFile { meta, content } };
         Ok(SnapshotContent::new(range, Arc::new(replacing)))
@@ -320,13 +354,10 @@ struct SimReplace {
 
 impl Replace for SimReplace {
     fn replace(&self) -> Result<(), SnapshotError> {
-        self.snapshots.disk.with(|state| {
-            if state.start != self.snapshots.start {
-                let source = io::Error::other("the process has ended");
-                return Err(SnapshotError::Io { path: "snapshot".into(), source });
-            }
-            state.snapshot = Some(self.file.clone());
-            Ok(())
-        })
+        let failed = |source| SnapshotError::Io { path: "snapshot".into(), source };
+        self.snapshots.may_write().map_err(failed)?;
+        self.snapshots.disk.with(|state| state.snapshot = Some(self.file.clone()));
+        // The rename may be done when its sync fails.
+        self.snapshots.may_write().map_err(failed)
     }
 }

@@ -8,7 +8,7 @@ use broker_core::types::Millis;
 use openraft::{AsyncRuntime, Instant};
 use openraft_rt_sim::{SimInstant, SimRuntime};
 
-use crate::disk::{Disk, SimLog, SimSnapshots};
+use crate::disk::{SimLog, SimSnapshots};
 use crate::network::SimLinks;
 use crate::random::Random;
 
@@ -27,7 +27,7 @@ impl Environment for Simulated {
     type Links = SimLinks;
     type Log = SimLog;
     type Snapshots = SimSnapshots;
-    type Messages = Disk;
+    type Messages = crate::segments::SimMessages;
     type Clock = SimClock;
 
     /// Virtual time is as good as any: nobody here tries to foresee it, and a seed is to repeat it.

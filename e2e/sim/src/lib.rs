@@ -32,6 +32,7 @@ mod policy;
 mod random;
 mod scenario;
 mod schemas;
+mod segments;
 mod worker;
 mod world;
 
@@ -39,6 +40,8 @@ mod world;
 mod claims_test;
 #[cfg(test)]
 mod meta_test;
+#[cfg(test)]
+mod segments_test;
 
 pub use count::{Count, Counts};
 pub use world::{Report, run};

@@ -22,6 +22,7 @@ use crate::event::Event;
 use crate::life::Life;
 use crate::random::Random;
 use crate::schemas::entry_of;
+use crate::segments::SimMessages;
 use crate::worker::{self, FromClient, WorkerParts};
 
 /// Workers of a broker.
@@ -108,7 +109,7 @@ pub(crate) async fn start(cluster: &Cluster, place: usize) {
         cluster.history.count(Count::StartedEmpty);
     }
     let seed = random.number();
-    let messages = disk.clone();
+    let messages = SimMessages::open(&snapshots, disk.random());
     let parts = MetaParts {
         links: links.clone(),
         writer,

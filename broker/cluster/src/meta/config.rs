@@ -6,7 +6,7 @@ use broker_core::cluster_state::{RetainedLimits, SnapshotError as StateSnapshotE
 use broker_core::durable_sessions::{SESSIONS_AT_ONCE, SessionLimits};
 use openraft::{Config, SnapshotPolicy};
 
-use crate::storage::{DataDirectoryError, LogError, SnapshotError};
+use crate::storage::{DataDirectoryError, LogError, SegmentDamaged, SnapshotError};
 
 /// How the group runs.
 #[derive(Debug, Clone)]
@@ -125,6 +125,7 @@ impl MetaError {
                 let on_disk = inner.downcast_ref::<SnapshotError>();
                 let within = inner.downcast_ref::<StateSnapshotError>();
                 matches!(on_disk, Some(SnapshotError::Damaged { .. }))
+                    || inner.is::<SegmentDamaged>()
                     || matches!(within, Some(StateSnapshotError::Damaged { .. }))
             }),
             Self::SnapshotMissing { .. } => true,
@@ -147,9 +148,9 @@ pub(super) fn raft_config(config: &MetaConfig, is_alone: bool) -> Config {
         election_timeout_max: millis(config.timing.election_max),
         enable_pre_vote: Some(true),
         enable_leader_restore: Some(is_alone),
-        // Made by `upkeep`, which knows how large entries and state are.
+        // Both are up to `snapshot_timing`, which knows how large entries and state are.
         snapshot_policy: SnapshotPolicy::Never,
-        max_in_snapshot_log_to_keep: config.timing.kept_entries,
+        max_in_snapshot_log_to_keep: u64::MAX,
         ..Config::default()
     }
 }

@@ -7,7 +7,7 @@ use openraft::testing::log::{StoreBuilder, Suite};
 
 use super::*;
 use crate::meta::state_machine::StateMachine;
-use crate::storage::{LogWriter, SnapshotStore};
+use crate::storage::{LogWriter, SnapshotStore, SpillStore};
 
 struct Builder;
 
@@ -25,6 +25,7 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, tempfile::TempDir> for Bui
         let log = open(directory.path());
         let machine = StateMachine::open(
             SnapshotStore::new(directory.path()),
+            Arc::clone(SpillStore::open(directory.path(), 0, 7).unwrap().as_ref()),
             GroupId::META,
             (NodeId(1), 1),
             ClusterState::default(),

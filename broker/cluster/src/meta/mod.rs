@@ -23,6 +23,7 @@ mod restore;
 mod service;
 mod sessions;
 mod snapshot_builder;
+mod snapshot_timing;
 mod start;
 mod state_machine;
 mod status;
@@ -201,10 +202,10 @@ impl<E: Environment> MetaGroup<E> {
         self.machine.sessions()
     }
 
-    /// Where queued messages go that memory has no room for.
+    /// The queued messages.
     #[must_use]
-    pub const fn messages(&self) -> &E::Messages {
-        &self.messages
+    pub const fn messages(&self) -> &Arc<crate::storage::Segments> {
+        &self.machine.segments
     }
 
     /// Whether this node's disk is so full that nothing should be proposed that can be turned down,

@@ -1,7 +1,10 @@
 //! openraft's network over the peer links: the asking side.
 
+use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
+use broker_core::stored::{MessageLost, MessageStore};
 use broker_core::types::NodeId;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
@@ -11,12 +14,12 @@ use openraft::raft::{
 };
 use openraft::{AsyncRuntime, OptionalSend, RPCTypes};
 
-use super::layout::{Layout, SnapshotMetaForm, VoteForm, decode, encode, encode_form};
+use super::layout::{Layout, SnapshotMetaForm, VoteForm, decode, decode_form, encode, encode_form};
 use super::type_config::{Entry, MemberNode, Snapshot, TypeConfig, Vote};
 use crate::environment::{Environment, PeerLinks};
 use crate::frame::FRAME_BODY_BYTES_MAX;
 use crate::link_types::LinkError;
-use crate::storage::SnapshotContent;
+use crate::storage::{Listed, Segments, SnapshotContent};
 
 /// Kinds of the frames that carry consensus.
 pub(super) mod kind {
@@ -37,6 +40,9 @@ pub(super) mod kind {
     pub(in crate::meta) const APPLIED_BY: u8 = APPEND + 8;
     /// Answered when all workers enforce the policy of this serial. Since feature level 4.
     pub(in crate::meta) const ENFORCED: u8 = APPEND + 9;
+    /// `[u64 segment][u64 offset][bytes]`, answered with the bytes that the peer has of that segment.
+    /// Since feature level 7.
+    pub(in crate::meta) const SEGMENT: u8 = APPEND + 10;
 }
 
 /// Content bytes of one part of a snapshot.
@@ -70,19 +76,25 @@ pub(super) struct SnapshotPart {
 /// Makes the handles through which openraft reaches other nodes.
 pub(super) struct NetworkFactory<E: Environment> {
     pub(super) links: E::Links,
+    pub(super) segments: Arc<Segments>,
 }
 
 impl<E: Environment> RaftNetworkFactory<TypeConfig<E>> for NetworkFactory<E> {
     type Network = Network<E>;
 
     async fn new_client(&mut self, target: u64, _node: &MemberNode) -> Network<E> {
-        Network { links: self.links.clone(), target: NodeId(target) }
+        Network {
+            links: self.links.clone(),
+            segments: Arc::clone(&self.segments),
+            target: NodeId(target),
+        }
     }
 }
 
 /// The way to one node; the link behind it may come and go.
 pub(super) struct Network<E: Environment> {
     links: E::Links,
+    segments: Arc<Segments>,
     target: NodeId,
 }
 
@@ -120,11 +132,41 @@ impl<E: Environment> Network<E> {
         self.call(kind, &body, option.soft_ttl(), action).await
     }
 
+    /// Sends what the peer lacks of a segment.
+    async fn send_segment(&self, segment: &Listed) -> io::Result<()> {
+        let (mut offset, mut part) = (0u64, Vec::new());
+        loop {
+            let body = [&segment.id.to_le_bytes(), &offset.to_le_bytes(), &part[..]].concat();
+            let answer = self.links.request(self.target, kind::SEGMENT, &body);
+            let answer = E::Runtime::timeout(SNAPSHOT_PART_TIMEOUT, answer).await;
+            let answer = answer.or(Err(io::ErrorKind::TimedOut))?.map_err(io::Error::other)?;
+            offset = decode_form("bytes of a segment", &answer)?;
+            if offset >= segment.range.bytes() {
+                return Ok(());
+            }
+            let (segment, segments) = (segment.clone(), Arc::clone(&self.segments));
+            part = E::blocking(move || {
+                // Damage must not replace a peer's good copy.
+                if part.is_empty()
+                    && let Err(source) = segment.check()
+                {
+                    segments.lost(&MessageLost { bytes: segment.range.bytes(), source });
+                    return Err(io::ErrorKind::InvalidData.into());
+                }
+                segment.range.read(offset, SNAPSHOT_PART_BYTES)
+            })
+            .await?;
+        }
+    }
+
     async fn send_snapshot(
         &self,
         vote: Vote,
         snapshot: Snapshot,
     ) -> Result<SnapshotResponse<TypeConfig<E>>, RPCError<TypeConfig<E>>> {
+        for segment in snapshot.snapshot.segments.iter() {
+            self.send_segment(segment).await.map_err(|error| unreachable(&error.to_string()))?;
+        }
         let content = snapshot.snapshot.range();
         let mut offset = 0;
         loop {

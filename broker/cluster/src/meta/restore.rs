@@ -3,12 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 
 use broker_core::cluster_state::{SnapshotError, StateSnapshot};
 use broker_core::stored::FileRange;
-use bytes::Bytes;
 use openraft::Membership;
 
 use super::MetaGroup;
@@ -16,7 +14,8 @@ use super::layout::{Layout as _, LogIdForm, VoteForm};
 use super::membership::MembershipError;
 use super::status::{MetaRole, MetaStatus};
 use super::type_config::{LogId, MemberNode, SnapshotMeta, StoredMembership, Vote};
-use crate::environment::{Environment, PeerLinks};
+use crate::environment::{Environment, PeerLinks, SnapshotStorage};
+use crate::storage::{NewSnapshot, into_io};
 
 /// Longest wait until the founder leads: it is the only voter.
 const LEADS_WITHIN: Duration = Duration::from_secs(10);
@@ -40,8 +39,7 @@ impl StateCopy {
     /// # Errors
     /// `out` fails.
     pub fn write(&self, out: &mut dyn io::Write) -> io::Result<()> {
-        // Messages stay where they are: nobody keeps a backup here to read them from.
-        self.state.write(out).map(drop).map_err(io::Error::other)
+        self.state.write(out).map_err(io::Error::other)
     }
 }
 
@@ -69,7 +67,7 @@ pub enum CheckError {
 pub struct CheckedState {
     log_index: u64,
     log_term: u64,
-    content: Bytes,
+    content: FileRange,
 }
 
 impl CheckedState {
@@ -77,12 +75,11 @@ impl CheckedState {
     ///
     /// # Errors
     /// It can't be read, or names an entry that no log reaches.
-    pub fn check(log_index: u64, log_term: u64, content: Bytes) -> Result<Self, CheckError> {
+    pub fn check(log_index: u64, log_term: u64, content: FileRange) -> Result<Self, CheckError> {
         if log_index.max(log_term) > LOG_NUMBER_MAX {
             return Err(CheckError::OutOfRange { log_index, log_term });
         }
-        let bytes = content.len() as u64;
-        StateSnapshot::read(&FileRange::new(Arc::new(content.clone()), 0, bytes))?;
+        StateSnapshot::read(&content)?;
         Ok(Self { log_index, log_term, content })
     }
 }
@@ -93,6 +90,14 @@ impl<E: Environment> MetaGroup<E> {
     pub fn copy_state(&self) -> Option<StateCopy> {
         let (log_id, state) = self.machine.copy()?;
         Some(StateCopy { log_index: log_id.index, log_term: log_id.leader_id.term, state })
+    }
+
+    /// A file for a backup's state on its way in. It is removed when nobody reads it any more. Blocks.
+    ///
+    /// # Errors
+    /// The disk fails.
+    pub fn spool(&self) -> io::Result<Box<dyn NewSnapshot>> {
+        self.machine.store.begin(self.machine.group, &[]).map_err(into_io)
     }
 
     /// Founds the cluster from a backup's state, with this node as its only voter. The log goes on
@@ -143,7 +148,7 @@ mod tests {
 
     #[test]
     fn an_entry_that_no_log_reaches_is_refused_before_anything_is_read() {
-        let check = |index, term| CheckedState::check(index, term, Bytes::new()).unwrap_err();
+        let check = |index, term| CheckedState::check(index, term, Vec::new().into()).unwrap_err();
         for (index, term) in [(LOG_NUMBER_MAX + 1, 1), (1, LOG_NUMBER_MAX + 1), (u64::MAX, 0)] {
             let error = check(index, term);
             assert!(matches!(error, CheckError::OutOfRange { .. }), "{index} {term}: {error}");

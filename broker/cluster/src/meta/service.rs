@@ -6,23 +6,24 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use broker_core::types::NodeId;
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use openraft::Instant;
 use openraft::raft::SnapshotResponse;
 
 use super::enforced::Enforced;
 use super::freshness::Views;
-use super::layout::{Layout, VoteForm, decode, decode_form, encode};
+use super::layout::{Layout, VoteForm, decode, decode_form, encode, encode_form};
 use super::log_store::LogStore;
 use super::network::{SnapshotPart, kind};
 use super::proposals::{InstantOf, ProposalQueue};
 use super::proposer::hold_back;
 use super::sessions::AppliedIndex;
+use super::state_machine::StateMachine;
 use super::type_config::{Raft, Snapshot, SnapshotMeta, TypeConfig, Vote};
 use crate::environment::{Environment, SnapshotStorage, spawn};
 use crate::link_types::{LinkEvent, PeerHandler};
 use crate::replier::Replier;
-use crate::storage::{GroupId, NewSnapshot};
+use crate::storage::{GroupId, NewSnapshot, Segments};
 use broker_process::sync::lock;
 
 /// Largest snapshot taken from a peer: it goes to disk, not to memory.
@@ -85,6 +86,11 @@ impl<E: Environment> PeerHandler for RaftService<E> {
         if kind == kind::APPEND || kind == kind::SNAPSHOT {
             self.heard.note(from);
         }
+        if kind == kind::SEGMENT {
+            let segments = Arc::clone(&self.incoming.segments);
+            let take = move || take_segment(&segments, &body);
+            return spawn::<E>(async move { reply(replier, E::blocking(take).await) });
+        }
         let raft = self.raft.clone();
         if kind == kind::SNAPSHOT {
             let (incoming, log) = (Arc::clone(&self.incoming), self.log.clone());
@@ -120,6 +126,11 @@ fn reply(replier: Replier, answer: io::Result<Bytes>) {
         Ok(answer) => replier.reply(&answer),
         Err(error) => replier.fail(&error.to_string()),
     }
+}
+
+fn take_segment(segments: &Segments, mut body: &[u8]) -> io::Result<Bytes> {
+    let (id, offset) = (body.try_get_u64_le()?, body.try_get_u64_le()?);
+    encode_form(&segments.receive(id, offset, body)?)
 }
 
 /// Takes a part of a snapshot; with the last one, installs it.
@@ -172,6 +183,7 @@ async fn answer<E: Environment>(raft: &Raft<E>, kind: u8, body: &Bytes) -> io::R
 /// Snapshots on their way from other nodes, each in a file of its own.
 pub(super) struct IncomingSnapshots<E: Environment> {
     store: E::Snapshots,
+    segments: Arc<Segments>,
     snapshots: Mutex<BTreeMap<NodeId, Incoming>>,
 }
 
@@ -182,8 +194,9 @@ struct Incoming {
 }
 
 impl<E: Environment> IncomingSnapshots<E> {
-    pub(super) fn new(store: E::Snapshots) -> Arc<Self> {
-        Arc::new(Self { store, snapshots: Mutex::default() })
+    pub(super) fn new(machine: &StateMachine<E>) -> Arc<Self> {
+        let (store, segments) = (machine.store.clone(), Arc::clone(&machine.segments));
+        Arc::new(Self { store, segments, snapshots: Mutex::default() })
     }
 
     fn drop_from(&self, node: NodeId) {
@@ -213,7 +226,7 @@ impl<E: Environment> IncomingSnapshots<E> {
             return Err(invalid("snapshot part does not follow the one before it"));
         }
         let (store, meta) = (self.store.clone(), SnapshotMeta::from_form(meta)?);
-        let content = body.slice(start..);
+        let (content, segments) = (body.slice(start..), Arc::clone(&self.segments));
         let is_last = offset + u64::from(content_bytes) >= total_bytes;
         let (incoming, whole) = E::blocking(move || {
             let mut incoming = match earlier {
@@ -229,7 +242,7 @@ impl<E: Environment> IncomingSnapshots<E> {
             if !is_last {
                 return Ok((Some(incoming), None));
             }
-            let snapshot = incoming.file.finish().map_err(io::Error::other)?;
+            let snapshot = segments.complete(incoming.file.finish().map_err(io::Error::other)?)?;
             Ok((None, Some(Snapshot { meta: incoming.meta, snapshot })))
         })
         .await?;

@@ -19,11 +19,10 @@ use super::network::NetworkFactory;
 use super::proposer::Proposer;
 use super::service::{Heard, IncomingSnapshots, RaftService};
 use super::sessions::SessionProposer;
+use super::snapshot_timing::make_snapshots;
 use super::state_machine::StateMachine;
 use super::type_config::{Raft, Vote};
-use super::upkeep::{
-    expire_retained, follow_leadership, give_secret, keep_sessions, make_snapshots,
-};
+use super::upkeep::{expire_retained, follow_leadership, give_secret, keep_sessions};
 use super::{Leadership, MetaGroup};
 use crate::environment::{Environment, PeerLinks, Process, spawn};
 use crate::frame::FrameKind;
@@ -74,7 +73,9 @@ impl MetaGroup {
         let (writer, mut recovered, report) =
             LogWriter::open(&directory.log_path()).map_err(|source| MetaError::Log { source })?;
         log_recovery(&report);
-        let messages = SpillStore::open(&directory.queues_path(), config.cache_bytes_max);
+        let messages = seed().and_then(|random| {
+            SpillStore::open(&directory.segments_path(), config.cache_bytes_max, random)
+        });
         let parts = MetaParts {
             links,
             writer,
@@ -113,11 +114,12 @@ impl<E: Environment> MetaGroup<E> {
         let log = LogStore::open(writer.clone(), group, &recovered).map_err(failed)?;
         let this = links.node_id();
         let kept: Arc<dyn MessageStore> = Arc::new(messages.clone());
-        let (state, incoming) = (
+        let (state, segments) = (
             ClusterState::sliced(seed, kept, config.timing.sessions_at_once),
-            IncomingSnapshots::new(snapshots.clone()),
+            Arc::clone(messages.as_ref()),
         );
-        let machine = StateMachine::open(snapshots, group, (this, start), state).map_err(failed)?;
+        let machine =
+            StateMachine::open(snapshots, segments, group, (this, start), state).map_err(failed)?;
         let first = recovered.purged.as_ref().map_or(0, |(purged, _)| purged + 1);
         let applied = machine.applied_index();
         if recovered.purged.is_some() && applied.is_none_or(|applied| applied + 1 < first) {
@@ -172,18 +174,18 @@ impl<E: Environment> MetaGroup<E> {
         meta.spawn_upkeep(&config.timing, clock);
         spawn::<E>(announce::<E>(meta.links.clone(), level.current.clone()));
         spawn::<E>(level.raise());
-        meta.serve(incoming);
+        meta.serve();
         Ok(meta)
     }
 
-    fn serve(&self, incoming: Arc<IncomingSnapshots<E>>) {
+    fn serve(&self) {
         let service = RaftService {
             raft: self.raft.clone(),
             messages: self.messages.clone(),
             proposals: self.proposals.clone(),
             log: self.log.clone(),
             applied: self.machine.applied(),
-            incoming,
+            incoming: IncomingSnapshots::new(&self.machine),
             heard: self.heard.clone(),
             views: self.views.clone(),
             enforced: Arc::clone(&self.enforced),
@@ -196,9 +198,8 @@ impl<E: Environment> MetaGroup<E> {
         let (raft, machine) = (&self.raft, &self.machine);
         spawn::<E>(finish_joint(raft.clone()));
         spawn::<E>(give_secret(raft.clone(), machine.secret(), self.proposals.clone()));
-        let entries = timing.snapshot_entries;
         let (log, writer) = (self.log.clone(), self.writer.clone());
-        spawn::<E>(make_snapshots(raft.clone(), machine.clone(), log, writer, entries));
+        spawn::<E>(make_snapshots(raft.clone(), machine.clone(), log, writer, *timing));
         spawn::<E>(follow_disk(self.clone()));
         spawn::<E>(expire_retained(
             raft.clone(),
@@ -236,7 +237,7 @@ async fn start_raft<E: Environment>(
     let is_alone = membership.nodes().all(|(node, _)| *node == links.node_id().0);
     let raft_config =
         raft_config(config, is_alone).validate().map_err(|e| failed(e.to_string()))?;
-    let network = NetworkFactory { links: links.clone() };
+    let network = NetworkFactory { links: links.clone(), segments: Arc::clone(&machine.segments) };
     let this = links.node_id().0;
     Raft::new(this, Arc::new(raft_config), network, log.clone(), machine.clone())
         .await

@@ -13,10 +13,10 @@ use broker_core::cluster_state::{
     StateSnapshot,
 };
 use broker_core::durable_sessions::{Aftermath, Garbage, SessionStore};
+use broker_core::stored::FileRange;
 use broker_core::types::NodeId;
 use broker_policy::Policy;
 use broker_records::audit::Trail;
-use bytes::Bytes;
 use futures::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, Membership, OptionalSend};
@@ -30,8 +30,11 @@ use super::type_config::{
     BatchOutcome, LogId, MemberNode, Snapshot, SnapshotMeta, StoredMembership, TypeConfig,
 };
 use crate::environment::{Environment, Process, SnapshotStorage, spawn};
-use crate::storage::{GroupId, SnapshotContent, SnapshotFile};
+use crate::storage::{GroupId, Segments, SnapshotContent, SnapshotFile, into_io};
 use broker_process::sync::lock;
+
+/// Bytes of a snapshot that are copied at a time.
+const COPY_BYTES: usize = 1 << 20;
 
 /// The policy as of an applied log entry.
 #[derive(Debug, Clone, Default)]
@@ -72,6 +75,7 @@ pub(super) struct Growth {
 pub(super) struct StateMachine<E: Environment = Process> {
     pub(super) group: GroupId,
     pub(super) store: E::Snapshots,
+    pub(super) segments: Arc<Segments>,
     /// The watches below are written under this lock, so nobody may take it while borrowing one.
     inner: Arc<Mutex<Inner>>,
     /// The state's stores, which other threads reach without that lock.
@@ -94,6 +98,7 @@ impl<E: Environment> StateMachine<E> {
     /// The state as of the snapshot on disk; `state` is what all begins with. Blocks.
     pub(super) fn open(
         store: E::Snapshots,
+        segments: Arc<Segments>,
         group: GroupId,
         this: (NodeId, u64),
         state: ClusterState,
@@ -102,6 +107,7 @@ impl<E: Environment> StateMachine<E> {
         let machine = Self {
             group,
             store,
+            segments,
             retained: Arc::clone(state.retained()),
             sessions: Arc::clone(state.sessions()),
             inner: Arc::new(Mutex::new(Inner {
@@ -122,7 +128,8 @@ impl<E: Environment> StateMachine<E> {
         };
         if let Some(SnapshotFile { meta, content }) = found {
             let meta: SnapshotMeta = decode("snapshot meta", &meta)?;
-            let state = StateSnapshot::read(content.range()).map_err(io::Error::other)?;
+            let content = machine.segments.recover(content)?;
+            let state = machine.segments.read_state(&content)?;
             machine.install(Snapshot { meta, snapshot: content }, state.prepare(&machine.sessions));
         }
         Ok(machine)
@@ -183,12 +190,14 @@ impl<E: Environment> StateMachine<E> {
     pub(super) async fn write_snapshot(
         &self,
         meta: SnapshotMeta,
-        content: Bytes,
+        content: FileRange,
     ) -> io::Result<Snapshot> {
         let (store, group) = (self.store.clone(), self.group);
         E::blocking(move || {
             let mut file = store.begin(group, &encode(&meta)?).map_err(into_io)?;
-            file.write_all(&content)?;
+            for offset in (0..content.bytes()).step_by(COPY_BYTES) {
+                file.write_all(&content.read(offset, COPY_BYTES)?)?;
+            }
             let snapshot = file.finish().map_err(into_io)?;
             Ok(Snapshot { meta, snapshot })
         })
@@ -363,7 +372,8 @@ impl<E: Environment> RaftStateMachine<TypeConfig<E>> for StateMachine<E> {
                 last_log_id: inner.applied,
                 last_membership: inner.membership.clone(),
             },
-            state: inner.state.snapshot(),
+            state: Some(inner.state.snapshot()),
+            moment: self.segments.moment(),
         }
     }
 
@@ -374,10 +384,10 @@ impl<E: Environment> RaftStateMachine<TypeConfig<E>> for StateMachine<E> {
     ) -> io::Result<()> {
         let snapshot = Snapshot { meta: meta.clone(), snapshot: content.clone() };
         let _file = self.file.lock().await;
-        let sessions = self.sessions();
+        let (sessions, segments) = (self.sessions(), Arc::clone(&self.segments));
         let state = E::blocking(move || {
-            let state = StateSnapshot::read(content.range()).map_err(io::Error::other)?;
-            content.replace_earlier().map_err(io::Error::other)?;
+            let state = segments.read_state(&content)?;
+            segments.commit(&content)?;
             Ok(state.prepare(&sessions))
         })
         .await?;
@@ -397,13 +407,4 @@ pub(super) fn drop_elsewhere<E: Environment>(garbage: impl Send + 'static) {
         Ok(())
     };
     spawn::<E>(async move { drop(E::blocking(free).await) });
-}
-
-/// An error as what the disk said, where it was the disk.
-pub(super) fn into_io(error: impl std::error::Error + Send + Sync + 'static) -> io::Error {
-    let source = error.source().and_then(|source| source.downcast_ref::<io::Error>());
-    match source.map(io::Error::kind) {
-        Some(kind) => io::Error::new(kind, error),
-        None => io::Error::other(error),
-    }
 }

@@ -15,38 +15,14 @@ use openraft::{AsyncRuntime, Instant, ServerState};
 use tokio::sync::watch;
 
 use super::Leadership;
-use super::log_store::LogStore;
 use super::proposals::{InstantOf, ProposalQueue};
 use super::sessions::SessionProposer;
-use super::state_machine::{Growth, StateMachine};
+use super::state_machine::StateMachine;
 use super::type_config::Raft;
-use crate::environment::{Environment, GroupLog, PeerLinks, WallClock};
-
-/// Bytes of log entries since the last snapshot that are always too many: they are read again at the
-/// next start.
-const SNAPSHOT_BYTES: u64 = 64 << 20;
-
-/// A large state may have so many times the entries between two snapshots.
-const LARGE_STATE_FACTOR: u64 = 100;
-
-/// Bytes of the log beyond which what the snapshot covers is not kept for followers that lag: they
-/// get the snapshot.
-const KEPT_BYTES_MAX: u64 = 2 * SNAPSHOT_BYTES;
-
-/// The same while the disk is nearly full, and the bytes of entries that are worth a snapshot then.
-const SCARCE_BYTES: u64 = 4 << 20;
-
-/// What a session takes of a snapshot beside its messages, about.
-const SESSION_BYTES: u64 = 256;
-
-/// What a message of a feed takes of a snapshot beside its bytes, about.
-const FEED_MESSAGE_BYTES: u64 = 40;
+use crate::environment::{Environment, PeerLinks, WallClock};
 
 /// Retained messages dropped by one command, which holds up readers for as long.
 const EXPIRED_AT_ONCE_MAX: u32 = 10_000;
-
-/// How often the log's length is looked at.
-const SNAPSHOT_CHECK: Duration = Duration::from_millis(500);
 
 /// Longest time without a look at what is due by the clock, which may be set.
 const REST_MAX: Duration = Duration::from_secs(10);
@@ -86,67 +62,6 @@ pub(super) async fn follow_leadership<E: Environment>(
             return;
         }
     }
-}
-
-/// Makes snapshots when the log has grown by enough. openraft would count entries alone; here a
-/// few large ones count for many, and a large state is not written again for a few small ones. While
-/// the disk is nearly full, the log is cut as soon as that sets anything free.
-pub(super) async fn make_snapshots<E: Environment>(
-    raft: Raft<E>,
-    machine: StateMachine<E>,
-    log: LogStore<E>,
-    writer: E::Log,
-    snapshot_entries: u64,
-) {
-    let (mut is_low, mut metrics) = (writer.is_disk_low(), raft.metrics());
-    loop {
-        // Where nothing is written, applied or finished, there is nothing to look at.
-        tokio::select! {
-            _ = metrics.changed() => {}
-            _ = is_low.changed() => {}
-        }
-        E::Runtime::sleep(SNAPSHOT_CHECK).await;
-        if metrics.borrow_watched().running_state.is_err() {
-            return;
-        }
-        let growth = machine.growth();
-        writer.reserve(snapshot_estimate(&machine, &growth));
-        let is_low = *is_low.borrow_and_update();
-        let is_scarce = is_low && growth.bytes >= SCARCE_BYTES && !growth.is_snapshot_being_made;
-        let is_due = is_scarce || is_snapshot_due(&growth, snapshot_entries);
-        if is_due && raft.trigger().snapshot().await.is_err() {
-            return;
-        }
-        let kept_max = if is_low { SCARCE_BYTES } else { KEPT_BYTES_MAX };
-        if let Some(covered) = growth.snapshot_index
-            && log.bytes() > kept_max
-            && raft.trigger().purge_log(covered).await.is_err()
-        {
-            return;
-        }
-    }
-}
-
-/// About what the next snapshot takes, at most.
-fn snapshot_estimate<E: Environment>(machine: &StateMachine<E>, growth: &Growth) -> u64 {
-    let totals = machine.sessions().totals();
-    let sessions = totals.bytes + totals.delayed_bytes + totals.sessions * SESSION_BYTES;
-    let (messages, bytes) = machine.sessions().feeds().totals();
-    let feeds = bytes + messages * FEED_MESSAGE_BYTES;
-    let state = sessions + feeds + machine.retained().totals().bytes;
-    state.min(growth.snapshot_bytes + growth.bytes)
-}
-
-/// A snapshot may cost as much again as the entries that it replaces, not many times as much.
-const fn is_snapshot_due(growth: &Growth, snapshot_entries: u64) -> bool {
-    if growth.is_snapshot_being_made {
-        return false;
-    }
-    let is_worth_it = growth.bytes >= growth.snapshot_bytes / 2;
-    let are_many = growth.entries >= snapshot_entries;
-    let are_large = growth.bytes >= SNAPSHOT_BYTES;
-    let are_too_many = growth.entries >= snapshot_entries.saturating_mul(LARGE_STATE_FACTOR);
-    ((are_many || are_large) && is_worth_it) || are_too_many
 }
 
 /// Expired messages are invisible at once; this gives their room back. The leader does it for
@@ -307,30 +222,4 @@ fn gone<E: Environment>(
         *looks >= LOOKS_GONE
     });
     processes
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_snapshot_is_due_by_entries_or_bytes_but_not_for_a_fraction_of_the_state() {
-        let growth = |entries, bytes, snapshot_bytes| Growth {
-            entries,
-            bytes,
-            snapshot_bytes,
-            snapshot_index: None,
-            is_snapshot_being_made: false,
-        };
-        let is_due = |growth: Growth| is_snapshot_due(&growth, 5000);
-        assert!(!is_due(growth(4999, 1 << 20, 0)));
-        assert!(is_due(growth(5000, 1 << 20, 0)));
-        assert!(is_due(growth(10, SNAPSHOT_BYTES, 0)));
-        assert!(!is_due(growth(5000, 1 << 20, 1 << 30)));
-        assert!(!is_due(growth(10, SNAPSHOT_BYTES, 1 << 30)));
-        assert!(is_due(growth(5000, 1 << 29, 1 << 30)));
-        assert!(is_due(growth(500_000, 1 << 20, 1 << 30)));
-        let being_made = Growth { is_snapshot_being_made: true, ..growth(5000, 1 << 20, 0) };
-        assert!(!is_due(being_made));
-    }
 }

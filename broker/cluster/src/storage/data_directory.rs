@@ -100,7 +100,7 @@ impl DataDirectory {
             move |source| DataDirectoryError::Io { path, source }
         };
         for directory in
-            [path.to_owned(), path.join("log"), path.join("snapshots"), path.join("queues")]
+            [path.to_owned(), path.join("log"), path.join("snapshots"), path.join("segments")]
         {
             fs::DirBuilder::new()
                 .recursive(true)
@@ -117,7 +117,11 @@ impl DataDirectory {
             .open(&lock_path)
             .map_err(failed(&lock_path))?;
         match lock.try_lock() {
-            Ok(()) => Ok(Self { path: path.to_owned(), _lock: lock }),
+            Ok(()) => {
+                // Earlier versions kept copies of messages there, and emptied it at each start.
+                let _ = fs::remove_dir_all(path.join("queues"));
+                Ok(Self { path: path.to_owned(), _lock: lock })
+            }
             Err(TryLockError::WouldBlock) => {
                 let (path, holder) = (path.to_owned(), LockHolder::of(&lock));
                 Err(DataDirectoryError::InUse { path, holder })
@@ -182,7 +186,7 @@ impl DataDirectory {
             move |source| DataDirectoryError::Io { path, source }
         };
         let aside = self.new_aside()?;
-        for directory in [&self.log_path(), &self.snapshots_path()] {
+        for directory in [&self.log_path(), &self.snapshots_path(), &self.segments_path()] {
             if directory.exists() {
                 let name = directory.file_name().unwrap_or_default();
                 fs::rename(directory, aside.join(name)).map_err(failed(directory))?;
@@ -227,10 +231,10 @@ impl DataDirectory {
         self.path.join("log")
     }
 
-    /// Where messages lie that memory has no room for.
+    /// Where the bodies of queued messages lie.
     #[must_use]
-    pub fn queues_path(&self) -> PathBuf {
-        self.path.join("queues")
+    pub fn segments_path(&self) -> PathBuf {
+        self.path.join("segments")
     }
 
     /// Where snapshots lie.

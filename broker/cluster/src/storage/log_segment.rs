@@ -6,12 +6,17 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use bytes::{Buf, BufMut, Bytes};
+use rustix::fs::{FallocateFlags, fallocate};
 
 use broker_process::atomic_file::sync_parent;
 
 /// Bytes of a segment, header included. Written as zeros when it is made: reserved but unwritten
 /// blocks would cost the file system a journal entry at each fsync.
 pub(super) const SEGMENT_BYTES: u64 = 8 << 20;
+
+/// From this size of batches on, the journal entry costs less than the zeros, so the blocks are only
+/// reserved.
+const LARGE_BATCH_BYTES: u64 = 32 << 10;
 
 /// Where the first frame starts.
 pub(super) const SEGMENT_HEADER_BYTES: u64 = 64;
@@ -61,7 +66,7 @@ pub(super) fn create_segment(
             fs::rename(spare_path(directory), &path)?;
             file
         }
-        None => write_zeros(&path, bytes)?,
+        None => zeros(&path, bytes, 0)?,
     };
     let headed = file.write_all_at(&header(sequence), 0).and_then(|()| file.sync_all());
     if let Err(error) = headed.and_then(|()| sync_parent(&path)) {
@@ -79,9 +84,9 @@ pub(super) struct Spare {
 }
 
 impl Spare {
-    /// Makes it.
-    pub(super) fn create(directory: &Path) -> io::Result<Self> {
-        Ok(Self { file: write_zeros(&spare_path(directory), SEGMENT_BYTES)? })
+    /// Makes it, for batches of about so many bytes.
+    pub(super) fn create(directory: &Path, batch_bytes: u64) -> io::Result<Self> {
+        Ok(Self { file: zeros(&spare_path(directory), SEGMENT_BYTES, batch_bytes)? })
     }
 
     /// The one that an earlier process has left, if it is whole.
@@ -96,7 +101,7 @@ fn spare_path(directory: &Path) -> PathBuf {
 }
 
 /// A file of zeros, synced.
-fn write_zeros(path: &Path, bytes: u64) -> io::Result<File> {
+fn zeros(path: &Path, bytes: u64, batch_bytes: u64) -> io::Result<File> {
     let file = OpenOptions::new()
         .read(true)
         .write(true)
@@ -105,7 +110,9 @@ fn write_zeros(path: &Path, bytes: u64) -> io::Result<File> {
         .mode(0o600)
         .open(path)?;
     let zeros = vec![0u8; 128 << 10];
-    let mut offset = 0;
+    let is_reserved = batch_bytes >= LARGE_BATCH_BYTES
+        && fallocate(&file, FallocateFlags::empty(), 0, bytes).is_ok();
+    let mut offset = if is_reserved { bytes } else { 0 };
     while offset < bytes {
         let length = (bytes - offset).min(zeros.len() as u64);
         if let Err(error) = file.write_all_at(&zeros[..length as usize], offset) {

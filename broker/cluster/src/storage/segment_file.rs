@@ -116,6 +116,8 @@ pub(super) struct SegmentFile {
     segments: BTreeMap<u64, BTreeMap<GroupId, u64>>,
     hard_states: BTreeMap<GroupId, HardState>,
     batch: u64,
+    /// The moving average of the batches' sizes.
+    batch_bytes: u64,
     active: Option<Active>,
     spare: Option<Spare>,
     index: Arc<Mutex<EntryIndex>>,
@@ -138,6 +140,7 @@ impl SegmentFile {
             segments: std::mem::take(&mut recovery.segments),
             hard_states: groups.map(|(group, g)| (*group, HardState::of(g))).collect(),
             batch: recovery.last_batch,
+            batch_bytes: 0,
             active,
             spare: Spare::find(directory),
             index: Arc::new(Mutex::new(std::mem::take(&mut recovery.index))),
@@ -153,6 +156,7 @@ impl SegmentFile {
             segments: BTreeMap::new(),
             hard_states: BTreeMap::new(),
             batch: 0,
+            batch_bytes: 0,
             active: Some(Active {
                 sequence,
                 reader: SegmentReader::new(Path::new(""), sequence),
@@ -179,7 +183,10 @@ impl SegmentFile {
     pub(super) fn prepare(&mut self) -> Result<(), WriteError> {
         let is_near = self.active.as_ref().is_some_and(|active| active.offset > active.end / 2);
         if is_near && self.spare.is_none() {
-            self.spare = Some(Spare::create(&self.directory).map_err(WriteError::before_sync)?);
+            self.spare = Some(
+                Spare::create(&self.directory, self.batch_bytes)
+                    .map_err(WriteError::before_sync)?,
+            );
         }
         Ok(())
     }
@@ -230,6 +237,7 @@ impl SegmentFile {
         active.file.sync_data().map_err(WriteError::Failed)?;
         active.offset += frames.len() as u64;
         self.batch = batch;
+        self.batch_bytes = (self.batch_bytes * 15 + frames.len() as u64) / 16;
         let mut index = lock(&self.index);
         for (record, offset) in records.iter().zip(offsets) {
             index.take(record, &active.reader, offset);

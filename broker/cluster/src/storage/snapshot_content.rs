@@ -8,6 +8,7 @@ use std::sync::Arc;
 use broker_core::stored::FileRange;
 use bytes::Bytes;
 
+use super::Listed;
 use super::snapshot_store::VERSION;
 
 /// Why a snapshot can't be used.
@@ -64,19 +65,21 @@ pub trait Replace: Debug + Send + Sync {
 pub struct SnapshotContent {
     range: FileRange,
     pending: Option<Arc<dyn Replace>>,
+    /// What it needs of the segments, once they have completed it.
+    pub segments: Arc<[Listed]>,
 }
 
 impl SnapshotContent {
     /// Of a snapshot that is not the group's yet.
     #[must_use]
     pub fn new(range: FileRange, pending: Arc<dyn Replace>) -> Self {
-        Self { range, pending: Some(pending) }
+        Self { pending: Some(pending), ..Self::in_place(range) }
     }
 
     /// Of the group's snapshot.
     #[must_use]
-    pub const fn in_place(range: FileRange) -> Self {
-        Self { range, pending: None }
+    pub fn in_place(range: FileRange) -> Self {
+        Self { range, pending: None, segments: Arc::default() }
     }
 
     /// The bytes.

@@ -12,7 +12,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use broker_core::stored::{FileRange, ReadAt};
 use bytes::{Buf, Bytes};
 
-use super::discard::discard;
 use super::record::GroupId;
 use super::snapshot_content::{NewSnapshot, Replace, SnapshotContent, SnapshotError, SnapshotFile};
 use broker_process::atomic_file::sync_parent;
@@ -100,7 +99,8 @@ impl SnapshotStore {
     /// `Io`, `Damaged`, `Newer`.
     pub fn read(&self, group: GroupId) -> Result<Option<SnapshotFile>, SnapshotError> {
         let path = self.path(group);
-        match File::open(&path) {
+        // A killed process may have left its last rename unsynced, and segments are about to go.
+        match File::open(&path).and_then(|file| sync_parent(&path).map(|()| file)) {
             Ok(file) => check(file, path).map(Some),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(source) => Err(SnapshotError::Io { path, source }),
@@ -207,9 +207,9 @@ impl ReadAt for Readable {
 
 impl Drop for Readable {
     fn drop(&mut self) {
-        if let Some(file) = self.0.take() {
-            discard(file, None);
-        }
+        // A disk may take its time to free the blocks, and this may be the cluster thread.
+        let file = self.0.take();
+        let _ = std::thread::Builder::new().name("discard".to_owned()).spawn(move || drop(file));
     }
 }
 

@@ -49,6 +49,8 @@ pub enum Feature {
     Verdicts,
     /// A session's queue may be longer than the number of Packet Identifiers.
     LongQueues,
+    /// Snapshots leave queued messages in segment files, and peers send each other those files.
+    Segments,
     /// A message to very many sessions waits in the state, and is given to them in slices.
     Broadcasts,
     /// Very many sessions lose their broker or end in slices, and so does a very long queue.
@@ -68,7 +70,11 @@ impl Feature {
             Self::OwnedRecords | Self::OutsideIdentities => 4,
             Self::Feeds => 5,
             Self::Bans | Self::SingleRemovals | Self::RetainedAuthors | Self::Verdicts => 6,
-            Self::LongQueues | Self::Broadcasts | Self::Sweeps | Self::PacedFilters => 7,
+            Self::LongQueues
+            | Self::Segments
+            | Self::Broadcasts
+            | Self::Sweeps
+            | Self::PacedFilters => 7,
         }
     }
 

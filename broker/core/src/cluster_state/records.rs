@@ -99,6 +99,9 @@ impl RecordsState {
             self.applied.pop_front();
         }
         self.applied.push_back((id, self.policy.serial()));
+        if !trail.erasures.is_empty() {
+            sessions.messages().erased();
+        }
         effects.push(Effect::Audited { id, entries: self.trail.apply(time_millis, trail) });
         Outcome::RecordsApplied { serial: self.policy.serial() }
     }

@@ -8,6 +8,9 @@
 //! sessions.
 //!
 //! From feature level 4 on, `[u32 length][owners, serial and audit trail as JSON]` follows the records.
+//!
+//! Version 5 is for a node's own disk, from level 7 on. Its queues have links to messages in segments.
+//! A backup contains its messages, and stays version 4.
 
 use std::io;
 use std::sync::Arc;
@@ -24,10 +27,13 @@ use super::retained_store::{Chunks, ChunksBuilder, Content, Item, RetainedStore}
 use super::secret::{CLUSTER_SECRET_BYTES, ClusterSecret};
 use crate::durable_sessions::{Garbage, PreparedSessions, SessionStore, SessionsSnapshot};
 use crate::retained::RetainedMessage;
-use crate::stored::{FileRange, Placed, RangeReader, Sections, Sink};
+use crate::stored::{Block, FileRange, RangeReader, Sink, Source};
 
 /// Newest version of the layout.
-const VERSION: u8 = 4;
+const VERSION: u8 = 5;
+
+/// The newest one that contains its messages.
+const WHOLE_VERSION: u8 = 4;
 
 /// The one that is written at the first feature level.
 const FIRST_LEVEL_VERSION: u8 = 3;
@@ -131,13 +137,28 @@ impl StateSnapshot {
         PreparedState { records, retained, sessions, secret, feature_level }
     }
 
-    /// Writes the state. Says where messages that were in files stand now.
+    /// Writes the state with all its messages.
     ///
     /// # Errors
     /// `Write`: `out` fails, or a message can't be read.
-    pub fn write(&self, out: &mut dyn io::Write) -> Result<Placed, SnapshotError> {
-        let mut sink = Sink::new(out);
-        self.write_to(&mut sink).map_err(|source| SnapshotError::Write { source })?;
+    pub fn write(&self, out: &mut dyn io::Write) -> Result<(), SnapshotError> {
+        self.write_to(&mut Sink::new(out)).map_err(|source| SnapshotError::Write { source })
+    }
+
+    /// Whether [`Self::write_local`] writes links in place of messages.
+    #[must_use]
+    pub const fn has_links(&self) -> bool {
+        Feature::Segments.is_in(self.feature_level)
+    }
+
+    /// Writes the state for a node's own disk, and gives the blocks of its messages. Links lead
+    /// nowhere unless the caller makes these blocks durable, while this snapshot lives.
+    ///
+    /// # Errors
+    /// `out` fails, or a message can't be read.
+    pub fn write_local(&self, out: &mut dyn io::Write) -> io::Result<Vec<Arc<Block>>> {
+        let mut sink = if self.has_links() { Sink::linking(out) } else { Sink::new(out) };
+        self.write_to(&mut sink)?;
         Ok(sink.finish())
     }
 
@@ -146,7 +167,7 @@ impl StateSnapshot {
         if is_first_level {
             sink.put(&[FIRST_LEVEL_VERSION])?;
         } else {
-            sink.put(&[VERSION])?;
+            sink.put(&[if sink.has_links() { VERSION } else { WHOLE_VERSION }])?;
             sink.put(&self.feature_level.to_le_bytes())?;
         }
         sink.put(&[u8::from(self.secret.is_some())])?;
@@ -173,6 +194,26 @@ impl StateSnapshot {
     /// # Errors
     /// `NewerVersion`, `Damaged`.
     pub fn read(content: &FileRange) -> Result<Self, SnapshotError> {
+        Self::read_from(content, Source::default())
+    }
+
+    /// Whether these bytes need [`Self::read_linked`].
+    ///
+    /// # Errors
+    /// They can't be read.
+    pub fn is_linked(content: &FileRange) -> io::Result<bool> {
+        Ok(content.read(0, 1)? == [VERSION])
+    }
+
+    /// Reads a state with links into the blocks that [`Self::write_local`] gave.
+    ///
+    /// # Errors
+    /// As [`Self::read`].
+    pub fn read_linked(content: &FileRange, blocks: &[Arc<Block>]) -> Result<Self, SnapshotError> {
+        Self::read_from(content, Source::linked(blocks))
+    }
+
+    fn read_from(content: &FileRange, mut source: Source<'_>) -> Result<Self, SnapshotError> {
         let damaged = |what| SnapshotError::Damaged { what };
         let mut reader = content.reader();
         let version = reader.take(1).ok_or_else(|| damaged("no version"))?[0];
@@ -186,6 +227,9 @@ impl StateSnapshot {
         if feature_level > FEATURE_LEVEL_MAX {
             return Err(SnapshotError::NewerFeatureLevel { level: feature_level });
         }
+        if source.has_links() != (version > WHOLE_VERSION) {
+            return Err(damaged("it lacks its segments"));
+        }
         let secret = match version {
             ..3 => None,
             _ => read_secret(&mut reader)?,
@@ -194,8 +238,7 @@ impl StateSnapshot {
         let chunks = read_retained(&mut reader)?;
         let (sessions, left) = match version {
             4.. => {
-                let mut sections = Sections::new(content);
-                let sessions = SessionsSnapshot::read(&mut reader, &mut sections, feature_level);
+                let sessions = SessionsSnapshot::read(&mut reader, &mut source, feature_level);
                 (sessions, reader.left())
             }
             1 => (Some(SessionsSnapshot::default()), reader.left()),

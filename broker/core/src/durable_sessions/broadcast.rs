@@ -51,6 +51,9 @@ pub(super) struct Broadcasts {
 struct Broadcast {
     number: u64,
     message: Arc<Message>,
+    /// What the queues share, so that a segment has the message once.
+    #[serde(skip)]
+    stored: Option<StoredMessage>,
     /// The durable session that published it.
     publisher: Option<ClientId>,
     /// At most so many sessions are still owed it.
@@ -106,17 +109,21 @@ impl Applying<'_> {
     }
 
     /// Takes over a new message for so many Subscriptions.
-    pub(super) fn broadcast(&mut self, incoming: &Incoming<'_>, owed: u64) -> KeepCount {
+    pub(super) fn broadcast(
+        &mut self,
+        incoming: &Incoming<'_>,
+        body: &Arc<Message>,
+        owed: u64,
+    ) -> KeepCount {
         let all = &mut self.control.broadcasts;
-        let Some(message) =
-            incoming.message.in_memory().filter(|_| all.waiting.len() < BROADCASTS_MAX)
-        else {
+        if all.waiting.len() >= BROADCASTS_MAX {
             return KeepCount { full: owed, ..KeepCount::default() };
-        };
+        }
+        let (message, stored) = (Arc::clone(body), Some(incoming.message.clone()));
         all.last += 1;
         all.owed_bytes += owed * message.bytes() as u64;
         let publisher = incoming.publisher.map(ClientId::new);
-        all.waiting.push(Broadcast { number: all.last, message, publisher, owed });
+        all.waiting.push(Broadcast { number: all.last, message, stored, publisher, owed });
         KeepCount { sessions: owed, ..KeepCount::default() }
     }
 
@@ -202,7 +209,9 @@ impl Applying<'_> {
         self.control.work.total += keys.len() as u64 * LOOK;
         let all = &mut self.control.broadcasts;
         let one = &mut all.waiting[at];
-        let message = StoredMessage::new(Arc::clone(&one.message));
+        let keep = || self.store.messages().keep(Arc::clone(&one.message));
+        one.stored.take_if(|stored| stored.is_crowded());
+        let message = one.stored.get_or_insert_with(keep).clone();
         let incoming = Incoming {
             topic: one.message.topic(),
             publisher: one.publisher.as_ref().map(ClientId::as_str),
@@ -223,9 +232,6 @@ impl Applying<'_> {
         all.owed_bytes -= settled * one.message.bytes() as u64;
         self.count_kept(kept, message.bytes() as u64);
         self.count_full(kept.full);
-        if kept.sessions > 0 {
-            self.store.messages().kept(&message);
-        }
     }
 }
 

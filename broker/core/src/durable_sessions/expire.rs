@@ -41,7 +41,7 @@ impl Applying<'_> {
                             .iter()
                             .take(SPAN_MAX)
                             .filter(|entry| entry.share().is_none());
-                        let messages = own.filter_map(|entry| entry.message.as_ref());
+                        let messages = own.filter_map(|entry| entry.message());
                         self.applied.note_undelivered(now, record, messages, Loss::Expired);
                     }
                 });

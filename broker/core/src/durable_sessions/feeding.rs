@@ -132,14 +132,11 @@ impl Applying<'_> {
         if stamp.id == 0 {
             (stamp.id, stamp.node) = (number, node);
         }
-        let Some(stored) = envelope::seal(&stamp, message) else { return false };
+        let Some(sealed) = envelope::seal(&stamp, message) else { return false };
+        let stored = self.store.messages().keep(sealed.into());
         let mut is_kept = false;
         for &position in positions {
             is_kept |= state.feeds[position].push(number, node, &stored, &mut self.control.woken);
-        }
-        drop(state);
-        if is_kept {
-            self.store.messages().kept(&stored);
         }
         is_kept
     }

@@ -114,7 +114,7 @@ impl ListedClient for Listed<'_> {
     }
 
     fn waiting_since(&self) -> Option<i64> {
-        Some(self.record.queue.front()?.since.or(self.started_at).unix_seconds())
+        Some(self.record.queue.front()?.since().or(self.started_at).unix_seconds())
     }
 
     fn summary(self) -> ClientSummary {

@@ -6,11 +6,12 @@ use std::sync::Arc;
 use super::applied::Ready;
 use super::apply::Applying;
 use super::batch::OperationOutcome;
+use super::entry::{Entry, Progress};
 use super::group::Group;
 use super::index::Place;
 use super::operation::{GroupForm, Pick, SessionRef};
 use super::publish::DueWill;
-use super::record::{Entry, Progress, SPAN_MAX, SessionRecord};
+use super::record::{SPAN_MAX, SessionRecord};
 use super::sessions::Incoming;
 use super::store::is_membership;
 use super::work::{CHANGE, MESSAGE};
@@ -281,7 +282,7 @@ impl Applying<'_> {
         let mut given = Vec::new();
         for (seq, entry) in left {
             let share = entry.share().cloned();
-            let (Some(message), Some(key)) = (entry.message, share) else { continue };
+            let (Some(message), Some(key)) = (entry.message(), share) else { continue };
             if message.expires_at() <= self.now {
                 self.applied.drops.expired += 1;
                 given.push(seq);
@@ -307,8 +308,8 @@ fn unacknowledged(
 ) -> Vec<(u64, Entry)> {
     let places = record.entries_from(0).take(entries_max);
     let meant = places.filter(|(seq, entry)| {
-        entry.progress == Progress::Waiting
-            && (entry.qos == QoS::AtLeastOnce || *seq > record.sent_to)
+        entry.progress() == Progress::Waiting
+            && (entry.qos() == QoS::AtLeastOnce || *seq > record.sent_to)
             && entry.share().is_some_and(|share| is_meant(share))
     });
     meant.map(|(seq, entry)| (seq, entry.clone())).collect()

@@ -20,6 +20,7 @@ mod broadcast;
 mod control;
 mod coverage;
 mod delayed;
+mod entry;
 mod expire;
 mod feeding;
 mod form;

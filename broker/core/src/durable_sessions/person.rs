@@ -154,7 +154,7 @@ impl Applying<'_> {
                 // A client that has a QoS 2 message keeps its Packet Identifier until PUBREL.
                 let may_be_sent =
                     record.holder.is_some() && seq < record.window_end() || seq <= record.sent_to;
-                if may_be_sent && entry.qos == QoS::ExactlyOnce {
+                if may_be_sent && entry.qos() == QoS::ExactlyOnce {
                     record.receive(seq);
                 } else {
                     record.finish(seq);

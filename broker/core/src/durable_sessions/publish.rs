@@ -9,11 +9,12 @@ use super::applied::{LiveAudience, LiveMessage};
 use super::apply::{Applying, next_of};
 use super::batch::{BatchOrigin, OperationOutcome};
 use super::delayed::Held;
+use super::entry::Entry;
 use super::form::MessageForm;
 use super::group::Member;
 use super::index::DurableRoute;
 use super::operation::{GroupForm, PublisherForm, SessionRef, StampedForm};
-use super::record::{Entry, StoredWill};
+use super::record::StoredWill;
 use super::sessions::{Incoming, KeepCount};
 use super::work::MESSAGE;
 use crate::cluster_state::Feature;
@@ -81,7 +82,6 @@ impl Applying<'_> {
             return OperationOutcome::Full;
         }
         let from = publisher.as_ref().map(|publisher| publisher.session.client_id);
-        let stored = StoredMessage::new(Arc::clone(&message));
         let mut route = DurableRoute::default();
         let Receivers { shards, groups, served } = receivers;
         let groups = match served {
@@ -91,7 +91,7 @@ impl Applying<'_> {
             }
             None => groups,
         };
-        let kept = self.keep(&stored, topic, from, shards, &groups);
+        let kept = self.keep(&message, topic, from, shards, &groups);
         if kept.sessions == 0 && kept.full > 0 && !is_retained && !is_fed {
             return OperationOutcome::Full;
         }
@@ -135,17 +135,17 @@ impl Applying<'_> {
     /// Puts a message into all queues that it is for.
     fn keep(
         &mut self,
-        message: &StoredMessage,
+        body: &Arc<Message>,
         topic: &str,
         publisher: Option<&str>,
         shards: u16,
         groups: &[GroupForm<'_>],
     ) -> KeepCount {
         let mut kept = KeepCount::default();
-        if message.expires_at() <= self.now {
+        if body.expires_at() <= self.now {
             return kept;
         }
-        let bytes = message.bytes() as u64;
+        let (bytes, message) = (body.bytes() as u64, &self.store.messages().keep(Arc::clone(body)));
         let limits = self.limits;
         let log_index = self.context.log_index;
         let now = self.now;
@@ -154,27 +154,29 @@ impl Applying<'_> {
             kept.full = 1;
         } else {
             if shards != 0 {
-                kept = self.give_to_subscribers(&incoming, shards);
+                kept = self.give_to_subscribers(&incoming, body, shards);
             }
             for group in groups {
                 kept.add(self.share(incoming, *group, None));
             }
         }
         self.count_full(kept.full);
-        if kept.sessions > 0 {
-            self.store.messages().kept(message);
-        }
         kept
     }
 
     /// Gives a message to the matching sessions of these shards, now or as a broadcast.
-    fn give_to_subscribers(&mut self, incoming: &Incoming<'_>, shards: u16) -> KeepCount {
+    fn give_to_subscribers(
+        &mut self,
+        incoming: &Incoming<'_>,
+        body: &Arc<Message>,
+        shards: u16,
+    ) -> KeepCount {
         let (mut matched, count_max) =
             (std::mem::take(&mut self.control.matched), self.receivers_max());
         let count = self.store.read_index().matching(incoming.topic, count_max, &mut matched);
         let mut kept = KeepCount::default();
         if count > count_max {
-            kept = self.broadcast(incoming, count);
+            kept = self.broadcast(incoming, body, count);
         } else {
             self.catch_up_all(&matched);
             for holdings in matched.chunk_by(|a, b| a.place.shard() == b.place.shard()) {
@@ -187,7 +189,7 @@ impl Applying<'_> {
                     ));
                 }
             }
-            self.count_kept(kept, incoming.message.bytes() as u64);
+            self.count_kept(kept, body.bytes() as u64);
         }
         matched.clear();
         self.control.matched = matched;
@@ -296,7 +298,7 @@ impl Applying<'_> {
             return OperationOutcome::Done;
         }
         self.catch_up(session.client_id);
-        let message = StoredMessage::new(message);
+        let message = self.store.messages().keep(message);
         let bytes = message.bytes() as u64;
         if self.lacks_room_for(bytes) {
             self.count_full(1);
@@ -307,7 +309,7 @@ impl Applying<'_> {
         let now = self.now;
         let incoming = Incoming::addressed(&message, &limits, log_index, now);
         let ids = subscription_id.map(|id| [id].into());
-        let entry = Entry::new(message.clone(), qos, retain).by(ids, None);
+        let entry = Entry::new(&message, qos, retain).by(ids, None);
         let applied = &mut self.applied;
         let mut shard = self.store.shard(session.client_id);
         let kept = shard.give(session.client_id, entry, &incoming, applied);
@@ -317,7 +319,6 @@ impl Applying<'_> {
         if kept.sessions == 0 {
             return OperationOutcome::Full;
         }
-        self.store.messages().kept(&message);
         OperationOutcome::Done
     }
 
@@ -398,7 +399,6 @@ impl Applying<'_> {
     fn distribute(&mut self, client_id: ClientId, message: &Arc<Message>) -> OperationOutcome {
         let Some(publish) = message.publish() else { return OperationOutcome::Malformed };
         let mut is_full = publish.retain && !self.retain(message);
-        let message = StoredMessage::new(Arc::clone(message));
         let mut served = Vec::new();
         if publish.qos != QoS::AtMostOnce {
             let mut route = DurableRoute::default();
@@ -409,10 +409,11 @@ impl Applying<'_> {
             let groups: Vec<GroupForm<'_>> = served.iter().map(|key| next_of(key)).collect();
             let from = Some(client_id.as_str());
             if route.shards != 0 || !groups.is_empty() {
-                let kept = self.keep(&message, publish.topic, from, route.shards, &groups);
+                let kept = self.keep(message, publish.topic, from, route.shards, &groups);
                 is_full |= kept.sessions == 0 && kept.full > 0;
             }
         }
+        let message = self.store.messages().keep(Arc::clone(message));
         self.send_live(LiveAudience::Others { client_id, served }, &message);
         if is_full { OperationOutcome::Full } else { OperationOutcome::Done }
     }
@@ -441,6 +442,6 @@ fn shared_entry(incoming: &Incoming<'_>, key: &Arc<str>, member: Member) -> Opti
     let retain = member.options.retain_as_published && incoming.message.retain();
     (qos != QoS::AtMostOnce).then(|| {
         let ids = member.id.map(|id| [id].into());
-        Entry::new(incoming.message.clone(), qos, retain).by(ids, Some(Arc::clone(key)))
+        Entry::new(incoming.message, qos, retain).by(ids, Some(Arc::clone(key)))
     })
 }

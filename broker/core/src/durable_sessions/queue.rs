@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 /// Items in a chunk, and most items of the front.
-const CHUNK: usize = 256;
+const CHUNK: usize = 64;
 
 /// First in, first out, with access by position. An empty one is a null pointer.
 #[derive(Debug, Clone)]

@@ -5,89 +5,13 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::batch::SessionLimits;
+use super::entry::{Entry, Progress};
 use super::queue::Queue;
 use super::{Loss, SessionBatchResult, SessionHolder};
 use crate::router::Message;
-use crate::session::{Since, SubscriptionState, Subscriptions};
+use crate::session::{SubscriptionState, Subscriptions};
 use crate::stored::StoredMessage;
 use crate::types::{Claim, ClientId, Millis, PacketId, QoS, SubscriptionId};
-
-/// How far a message is on its way to the client.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub(super) enum Progress {
-    /// Not acknowledged; perhaps not sent.
-    Waiting,
-    /// QoS 2: PUBREC has come, PUBREL is what is sent again.
-    Received,
-    /// Over; it keeps its place until those before it are.
-    Done,
-}
-
-/// A message in the session's queue. Small: there are many.
-#[derive(Debug, Clone, PartialEq)]
-pub(super) struct Entry {
-    pub(super) progress: Progress,
-    pub(super) qos: QoS,
-    pub(super) retain: bool,
-    /// When it was put into the queue; of this node alone.
-    pub(super) since: Since,
-    /// Until the client has it.
-    pub(super) message: Option<StoredMessage>,
-    origin: Option<Box<Origin>>,
-}
-
-/// What few messages have: why the session got it.
-#[derive(Debug, Clone, PartialEq)]
-struct Origin {
-    subscription_ids: Option<Box<[SubscriptionId]>>,
-    share: Option<Arc<str>>,
-}
-
-impl Entry {
-    /// A message with how it is to be delivered, that nobody has sent yet.
-    pub(super) const fn new(message: StoredMessage, qos: QoS, retain: bool) -> Self {
-        Self::restored(Some(message), Progress::Waiting, qos, retain)
-    }
-
-    /// An entry as a snapshot has it: one of which the client has had something, or one that waits.
-    pub(super) const fn restored(
-        message: Option<StoredMessage>,
-        progress: Progress,
-        qos: QoS,
-        retain: bool,
-    ) -> Self {
-        Self { progress, qos, retain, since: Since::UNKNOWN, message, origin: None }
-    }
-
-    /// With the Subscription Identifiers that it matched, and the Shared Subscription that it was
-    /// given to the session for.
-    pub(super) fn by(
-        self,
-        subscription_ids: Option<Box<[SubscriptionId]>>,
-        share: Option<Arc<str>>,
-    ) -> Self {
-        let has_origin = subscription_ids.is_some() || share.is_some();
-        let origin = has_origin.then(|| Box::new(Origin { subscription_ids, share }));
-        Self { origin, ..self }
-    }
-
-    pub(super) fn bytes(&self) -> u64 {
-        self.message.as_ref().map_or(0, |message| message.bytes() as u64)
-    }
-
-    pub(super) fn subscription_ids(&self) -> Option<&[SubscriptionId]> {
-        self.origin.as_ref()?.subscription_ids.as_deref()
-    }
-
-    /// The Shared Subscription that it was given to the session for.
-    pub(super) fn share(&self) -> Option<&Arc<str>> {
-        self.origin.as_ref()?.share.as_ref()
-    }
-
-    fn drop_message(&mut self) {
-        (self.message, self.origin) = (None, None);
-    }
-}
 
 /// A will with what it needs to be published.
 #[derive(Debug, Clone, PartialEq)]
@@ -268,7 +192,7 @@ impl SessionRecord {
         let before = (self.messages, self.bytes);
         let gone: Vec<u64> = self.expired(now).collect();
         for seq in gone {
-            let message = self.finish(seq).and_then(|entry| entry.message);
+            let message = self.finish(seq).and_then(|entry| entry.message());
             self.dropped_expired = self.dropped_expired.saturating_add(1);
             applied.note_undelivered(now, self, &message, Loss::Expired);
         }
@@ -279,9 +203,8 @@ impl SessionRecord {
 
     /// The messages that have expired, and that no earlier connection was sent.
     pub(super) fn expired(&self, now: Millis) -> impl Iterator<Item = u64> {
-        let has_expired = move |entry: &Entry| {
-            entry.message.as_ref().is_some_and(|message| message.expires_at() <= now)
-        };
+        let has_expired =
+            move |entry: &Entry| entry.stored().is_some_and(|message| message.expires_at() <= now);
         self.unsent().filter(move |(_, entry)| has_expired(entry)).map(|(seq, _)| seq)
     }
 
@@ -306,12 +229,10 @@ impl SessionRecord {
     pub(super) fn finish(&mut self, seq: u64) -> Option<Entry> {
         let place = self.place(seq)?;
         let entry = self.queue.get_mut(place)?;
-        if entry.progress == Progress::Done {
+        if entry.progress() == Progress::Done {
             return None;
         }
-        let finished = entry.clone();
-        entry.progress = Progress::Done;
-        entry.drop_message();
+        let finished = entry.spend(Progress::Done);
         self.messages -= 1;
         self.is_dropping &= self.messages > 0;
         self.bytes -= finished.bytes();
@@ -322,19 +243,17 @@ impl SessionRecord {
     pub(super) fn receive(&mut self, seq: u64) -> u64 {
         let Some(place) = self.place(seq) else { return 0 };
         let Some(entry) = self.queue.get_mut(place) else { return 0 };
-        if entry.progress != Progress::Waiting || entry.qos != QoS::ExactlyOnce {
+        if entry.progress() != Progress::Waiting || entry.qos() != QoS::ExactlyOnce {
             return 0;
         }
-        let bytes = entry.bytes();
-        entry.progress = Progress::Received;
-        entry.drop_message();
+        let bytes = entry.spend(Progress::Received).bytes();
         self.bytes -= bytes;
         bytes
     }
 
     /// Forgets what is done at the front of the queue.
     pub(super) fn trim(&mut self) {
-        while self.queue.front().is_some_and(|entry| entry.progress == Progress::Done) {
+        while self.queue.front().is_some_and(|entry| entry.progress() == Progress::Done) {
             self.queue.pop_front();
             self.first_seq += 1;
             self.fresh_until = 0;
@@ -349,13 +268,13 @@ impl SessionRecord {
             if left == 0 || seq >= seqs.end {
                 break;
             }
-            if entry.progress != Progress::Done {
+            if entry.progress() != Progress::Done {
                 left -= 1;
                 into.push(Outbound {
                     seq,
-                    message: entry.message.clone(),
-                    qos: entry.qos,
-                    retain: entry.retain,
+                    message: entry.message(),
+                    qos: entry.qos(),
+                    retain: entry.retain(),
                     subscription_ids: entry.subscription_ids().map(Box::from),
                 });
             }
@@ -367,6 +286,6 @@ impl SessionRecord {
 
 /// The second before which an entry's message doesn't expire.
 fn fresh_until(entry: &Entry) -> u32 {
-    let expires_at = entry.message.as_ref().map_or(Millis::NEVER, StoredMessage::expires_at);
+    let expires_at = entry.stored().map_or(Millis::NEVER, StoredMessage::expires_at);
     u32::try_from(expires_at.0 / 1_000).unwrap_or(u32::MAX)
 }

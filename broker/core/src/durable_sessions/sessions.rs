@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::batch::SessionLimits;
+use super::entry::Entry;
 use super::index::Holding;
-use super::record::{Entry, SessionRecord};
+use super::record::SessionRecord;
 use super::table::{Slot, Table};
 use super::{Loss, Ready, SessionBatchResult, SessionKey};
 use crate::codec::packet::SubscriptionOptions;
@@ -263,7 +264,7 @@ fn keep(
             return;
         }
     }
-    entry.since = Since::at(incoming.now);
+    entry.set_since(Since::at(incoming.now));
     record.push(entry);
     kept.sessions += 1;
     if let Some(holder) = record.holder
@@ -285,7 +286,7 @@ pub(super) fn entry(
     let (qos, retain, ids) =
         terms(is_own, incoming.message.qos(), incoming.message.retain(), matching)?;
     let ids = (!ids.is_empty()).then(|| ids.into());
-    Some(Entry::new(incoming.message.clone(), qos, retain).by(ids, None))
+    Some(Entry::new(incoming.message, qos, retain).by(ids, None))
 }
 
 /// The QoS, RETAIN and Subscription Identifiers of such an entry.

@@ -14,7 +14,7 @@ use super::{SHARDS, SessionHolder, SessionKey, SessionLimits, shard_of};
 use crate::cluster_state::Feature;
 use crate::feeds::FeedStore;
 use crate::session::{Since, SubscriptionState};
-use crate::stored::{InMemory, MessageStore};
+use crate::stored::{Cache, MessageStore};
 use crate::topic::is_shared;
 use crate::types::{Millis, NodeId, PacketId, QoS};
 
@@ -70,14 +70,14 @@ pub(super) fn is_membership(subscription: &SubscriptionState) -> bool {
 
 impl Default for SessionStore {
     fn default() -> Self {
-        Self::new(0x5DEE_CE66_D012_4567, Arc::new(InMemory))
+        Self::new(0x5DEE_CE66_D012_4567, Arc::new(Cache::default()))
     }
 }
 
 impl SessionStore {
     /// A store without sessions. The seed is this node's own: nothing that is replicated depends on
     /// it; one that is unpredictable keeps clients from choosing topics whose levels collide.
-    /// `messages` is told of those that sessions keep.
+    /// `messages` keeps the queued messages.
     #[must_use]
     pub fn new(seed: u64, messages: Arc<dyn MessageStore>) -> Self {
         Self {
@@ -107,7 +107,7 @@ impl SessionStore {
         &self.feeds
     }
 
-    /// Who is told of the messages that sessions keep.
+    /// Who keeps the queued messages.
     #[must_use]
     pub fn messages(&self) -> &Arc<dyn MessageStore> {
         &self.messages

@@ -10,7 +10,7 @@ use crate::codec::packet::{Publish, PublishProperties, SubscriptionOptions};
 use crate::retained::RetainedChange;
 use crate::router::Message;
 use crate::session::SubscriptionState;
-use crate::stored::{FileRange, Sections, Sink};
+use crate::stored::{FileRange, Sink, Source};
 use crate::types::{Millis, NodeId, PacketId, QoS};
 
 pub(super) struct Machine {
@@ -195,15 +195,22 @@ impl Machine {
         out
     }
 
-    /// The same state, gone through a snapshot.
+    /// The same state, gone through a snapshot with its messages, and one with links.
     pub(super) fn restore(&mut self) {
-        let bytes = bytes::Bytes::from(self.encoded());
+        self.restore_from(self.encoded(), Source::default());
+        let mut linked = Vec::new();
+        let mut sink = Sink::linking(&mut linked);
+        self.store.snapshot().write(&mut sink, FEATURE_LEVEL_MAX).unwrap();
+        let blocks = sink.finish();
+        self.restore_from(linked, Source::linked(&blocks));
+    }
+
+    fn restore_from(&mut self, bytes: Vec<u8>, mut source: Source<'_>) {
+        let bytes = bytes::Bytes::from(bytes);
         let count = bytes.len() as u64;
         let content = FileRange::new(Arc::new(bytes), 0, count);
         let mut reader = content.reader();
-        let mut sections = Sections::new(&content);
-        let snapshot =
-            SessionsSnapshot::read(&mut reader, &mut sections, FEATURE_LEVEL_MAX).unwrap();
+        let snapshot = SessionsSnapshot::read(&mut reader, &mut source, FEATURE_LEVEL_MAX).unwrap();
         assert_eq!(reader.left(), 0);
         let before = std::mem::take(&mut self.store);
         self.store.at_once = before.at_once;

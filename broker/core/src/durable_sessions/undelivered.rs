@@ -1,6 +1,7 @@
 //! Deliveries that the state drops. The proposing node makes events of them, because the state
 //! itself never reads a message from a file. Pure.
 
+use std::borrow::Borrow;
 use std::sync::Arc;
 
 use super::applied::{Drops, SessionBatchResult};
@@ -44,17 +45,17 @@ impl Drops {
 
 impl SessionBatchResult {
     /// Lists messages that a session does not get, if a feed or a trace wants to know.
-    pub(super) fn note_undelivered<'a>(
+    pub(super) fn note_undelivered(
         &mut self,
         at: Millis,
         record: &SessionRecord,
-        messages: impl IntoIterator<Item = &'a StoredMessage>,
+        messages: impl IntoIterator<Item = impl Borrow<StoredMessage>>,
         loss: Loss,
     ) {
         if self.lists_undelivered {
             self.drops.list(messages.into_iter().map(|message| {
                 let (client_id, username) = (record.client_id.clone(), record.username.clone());
-                Undelivered { at, client_id, username, message: message.clone(), loss }
+                Undelivered { at, client_id, username, message: message.borrow().clone(), loss }
             }));
         }
     }

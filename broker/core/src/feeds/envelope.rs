@@ -3,7 +3,6 @@
 //! Files treat both as one frame, so the stamp leaves memory with its message.
 
 use std::io;
-use std::sync::Arc;
 
 use crate::durable_sessions::MessageForm;
 use crate::feed::{Queued, Stamp};
@@ -11,9 +10,9 @@ use crate::router::Message;
 use crate::stored::{MessageLost, StoredMessage};
 
 /// `None` if the stamp can't be encoded, which no stamp causes.
-pub(crate) fn seal(stamp: &Stamp, message: MessageForm<'_>) -> Option<StoredMessage> {
+pub(crate) fn seal(stamp: &Stamp, message: MessageForm<'_>) -> Option<Message> {
     let stamp = postcard::to_extend(stamp, Vec::with_capacity(128)).ok()?;
-    Some(StoredMessage::new(Arc::new(message.behind(&stamp))))
+    Some(message.behind(&stamp))
 }
 
 /// Reads what [`seal`] made, from its file if it is in one.

@@ -4,11 +4,11 @@
 //! ordered feed, it belongs to the first member. Members join at the end, so a new member takes no
 //! message away from another.
 
-use std::collections::BTreeMap;
 use std::task::Waker;
 
 use serde::{Deserialize, Serialize};
 
+use super::items::{Item, Items};
 use crate::feed::{FeedSpec, WhenFull};
 use crate::stored::StoredMessage;
 use crate::types::NodeId;
@@ -19,8 +19,7 @@ const COMMON_LANE: u64 = 0;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Feed {
     pub(crate) head: Head,
-    /// By number.
-    pub(crate) items: BTreeMap<u64, Item>,
+    pub(crate) items: Items,
     pub(crate) bytes: u64,
 }
 
@@ -46,13 +45,6 @@ pub(crate) struct Member {
     /// Set on the member's own node while it waits for a change.
     #[serde(skip)]
     pub(crate) waker: Option<Waker>,
-}
-
-#[derive(Debug, Clone)]
-pub(crate) struct Item {
-    /// The attachment of the member that it was given to, or [`COMMON_LANE`].
-    pub(crate) lane: u64,
-    pub(crate) message: StoredMessage,
 }
 
 impl Feed {
@@ -97,7 +89,7 @@ impl Feed {
 
     fn is_full(&self, bytes: u64) -> bool {
         let FeedSpec { messages_max, bytes_max, .. } = self.head.spec;
-        !self.items.is_empty()
+        self.items.len() > 0
             && (self.items.len() as u64 >= messages_max || self.bytes + bytes > bytes_max)
     }
 
@@ -113,7 +105,7 @@ impl Feed {
             return false;
         }
         while self.is_full(bytes)
-            && let Some(&oldest) = self.items.keys().next()
+            && let Some(oldest) = self.items.oldest()
         {
             self.remove(oldest);
             self.head.dropped += 1;
@@ -124,11 +116,11 @@ impl Feed {
     /// Adds a message, whatever the limits say.
     pub(crate) fn insert(&mut self, number: u64, lane: u64, message: StoredMessage) {
         self.bytes += message.bytes() as u64;
-        self.items.insert(number, Item { lane, message });
+        self.items.push(Item { number, lane, message });
     }
 
     pub(crate) fn remove(&mut self, number: u64) {
-        if let Some(item) = self.items.remove(&number) {
+        if let Some(item) = self.items.remove(number) {
             self.bytes -= item.message.bytes() as u64;
         }
     }

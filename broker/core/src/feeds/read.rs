@@ -3,7 +3,6 @@
 //! Messages are chosen under the lock, and loaded from their files without it.
 
 use std::collections::BTreeMap;
-use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 use std::task::Waker;
 
@@ -127,11 +126,12 @@ impl FeedStore {
                 return false;
             }
             (cursor.after, cursor.moves) = (0, feed.head.moves);
-            let oldest = feed.items.keys().next().copied().unwrap_or(u64::MAX);
+            let oldest = feed.items.oldest().unwrap_or(u64::MAX);
             cursor.read.retain(|_, last| *last >= oldest);
         }
-        let mut unseen = feed.items.range((Excluded(cursor.after), Unbounded));
-        for (&number, item) in unseen.by_ref().take(SCAN_MAX) {
+        let mut unseen = feed.items.after(cursor.after);
+        for item in unseen.by_ref().take(SCAN_MAX) {
+            let number = item.number;
             cursor.after = number;
             let is_own = Some(feed.owner(item.lane)) == position;
             if is_own && cursor.read.get(&item.lane).is_none_or(|last| *last < number) {
@@ -156,8 +156,8 @@ impl FeedStore {
     ) -> Result<Vec<Queued>, MessageLost> {
         let mut chosen = Chosen::new(count_max, PEEK_BYTES);
         if let Some(feed) = self.state().get_mut(name) {
-            for (&number, item) in feed.items.range((Excluded(after), Unbounded)).take(count_max) {
-                if !chosen.push(number, &item.message) {
+            for item in feed.items.after(after).take(count_max) {
+                if !chosen.push(item.number, &item.message) {
                     break;
                 }
             }

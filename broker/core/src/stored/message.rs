@@ -1,28 +1,14 @@
-//! A message that sessions keep. Pure.
+//! A message that queues keep. Pure.
 
+use std::fmt;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::Arc;
 
-use super::record::{MESSAGE_HEADER_BYTES, append, decode, is_whole};
-use super::section::MessageSection;
+use super::block::{Block, Bodies, Content};
+use super::record::{MessageHead, append, decode, is_whole};
+use super::slots::HOLDERS_MAX;
 use crate::router::Message;
 use crate::types::{Millis, QoS};
-
-/// What queues decide by.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct MessageHead {
-    pub(crate) expires_at: Millis,
-    pub(crate) bytes: u32,
-    pub(crate) qos: QoS,
-    pub(crate) retain: bool,
-}
-
-#[derive(Debug)]
-enum Location {
-    Memory(Arc<Message>),
-    /// A section, and where in it.
-    File(Arc<MessageSection>, u32),
-}
 
 /// A message that can't be read back from where it was moved to.
 #[derive(Debug, thiserror::Error)]
@@ -34,71 +20,86 @@ pub struct MessageLost {
     pub source: io::Error,
 }
 
-/// A message of durable sessions, in memory or in a file. A clone is the same one. It takes 56
-/// bytes beside the message: queues hold many.
-#[derive(Debug, Clone)]
-pub struct StoredMessage(Arc<Stored>);
+/// The same for all holders of one message, whatever it says.
+pub(crate) type MessageKey = (usize, u16);
 
-/// A [`StoredMessage`] that is there for as long as sessions keep it.
-#[derive(Debug)]
-pub struct WeakMessage(Weak<Stored>);
+/// A holder of a message, which is in memory or in a file. A clone holds the same one.
+///
+/// It takes 16 bytes, of which its owner may use six as a tag.
+pub struct StoredMessage<Tag = ()> {
+    pub(super) block: Arc<Block>,
+    pub(super) number: u16,
+    pub(crate) tag: Tag,
+}
 
-#[derive(Debug)]
-struct Stored {
-    head: MessageHead,
-    place: Mutex<Location>,
+enum Body {
+    Message(Arc<Message>),
+    /// Not checked yet.
+    Record(Vec<u8>),
 }
 
 impl StoredMessage {
-    /// A message in memory.
-    #[must_use]
-    pub fn new(message: Arc<Message>) -> Self {
-        let head = MessageHead {
-            expires_at: message.expires_at(),
-            bytes: message.bytes() as u32,
-            qos: message.qos(),
-            retain: message.retain(),
-        };
-        Self(Arc::new(Stored { head, place: Mutex::new(Location::Memory(message)) }))
+    /// A holder that its slot counts already.
+    pub(super) const fn counted(block: Arc<Block>, number: u16) -> Self {
+        Self { block, number, tag: () }
+    }
+}
+
+impl<Tag> StoredMessage<Tag> {
+    /// Another holder of the same message.
+    #[inline]
+    pub(crate) fn tagged<Other>(&self, tag: Other) -> StoredMessage<Other> {
+        self.with(|content, position| content.slots.hold(position));
+        StoredMessage { block: Arc::clone(&self.block), number: self.number, tag }
     }
 
-    /// A message in a file.
-    pub(crate) fn in_file(head: MessageHead, section: Arc<MessageSection>, offset: u32) -> Self {
-        Self(Arc::new(Stored { head, place: Mutex::new(Location::File(section, offset)) }))
+    #[inline]
+    fn with<T>(&self, act: impl FnOnce(&mut Content, usize) -> T) -> T {
+        let content = &mut *self.block.content();
+        act(content, content.slots.position(self.number))
+    }
+
+    #[inline]
+    fn head(&self) -> MessageHead {
+        self.with(|content, position| content.slots.head(position))
     }
 
     /// QoS it was published with.
     #[must_use]
     pub fn qos(&self) -> QoS {
-        self.0.head.qos
+        self.head().qos
     }
 
     /// RETAIN as it was published.
     #[must_use]
     pub fn retain(&self) -> bool {
-        self.0.head.retain
+        self.head().retain
     }
 
     /// When the Message Expiry Interval ends.
     #[must_use]
     pub fn expires_at(&self) -> Millis {
-        self.0.head.expires_at
+        self.head().expires_at
     }
 
     /// Bytes of topic, properties and payload, and a few more.
     #[must_use]
     pub fn bytes(&self) -> usize {
-        self.0.head.bytes as usize
+        self.head().bytes as usize
     }
 
-    /// Whether more than one place holds the message.
+    /// Whether the message has another holder.
     pub(crate) fn is_shared(&self) -> bool {
-        Arc::strong_count(&self.0) > 1
+        self.with(|content, position| content.slots.holders(position) > 1)
     }
 
-    /// The same for the same message, whatever it says.
-    pub(crate) fn key(&self) -> usize {
-        Arc::as_ptr(&self.0).addr()
+    /// Whether further queues should get a copy, so that the holders can still be counted.
+    pub(crate) fn is_crowded(&self) -> bool {
+        self.with(|content, position| content.slots.holders(position) > HOLDERS_MAX / 2)
+    }
+
+    pub(crate) fn key(&self) -> MessageKey {
+        (Arc::as_ptr(&self.block).addr(), self.number)
     }
 
     /// The message. Reads the file where it is in one.
@@ -106,97 +107,69 @@ impl StoredMessage {
     /// # Errors
     /// It can't be read, or is not what was written.
     pub fn load(&self) -> Result<Arc<Message>, MessageLost> {
-        let (section, offset) = match &*self.place() {
-            Location::Memory(message) => return Ok(Arc::clone(message)),
-            Location::File(section, offset) => (Arc::clone(section), *offset),
-        };
-        let record = self.read(&section, offset)?;
-        let damaged = || self.lost(io::Error::from(io::ErrorKind::InvalidData));
-        let message = decode(&record).ok_or_else(damaged)?;
-        Ok(Arc::new(message))
-    }
-
-    /// The message, if it is in memory.
-    #[must_use]
-    pub fn in_memory(&self) -> Option<Arc<Message>> {
-        match &*self.place() {
-            Location::Memory(message) => Some(Arc::clone(message)),
-            Location::File(..) => None,
+        match self.body()? {
+            Body::Message(message) => Ok(message),
+            Body::Record(record) => decode(&record).map(Arc::new).ok_or_else(|| self.damaged()),
         }
     }
 
     /// Appends the message as it stands in files.
-    ///
-    /// # Errors
-    /// As [`Self::load`].
-    pub fn append_record(&self, out: &mut Vec<u8>) -> Result<(), MessageLost> {
-        let (section, offset) = match &*self.place() {
-            Location::Memory(message) => {
-                append(message, out);
-                return Ok(());
-            }
-            Location::File(section, offset) => (Arc::clone(section), *offset),
-        };
-        let record = self.read(&section, offset)?;
-        if !is_whole(&record) {
-            return Err(self.lost(io::ErrorKind::InvalidData.into()));
+    pub(super) fn append_record(&self, out: &mut Vec<u8>) -> Result<(), MessageLost> {
+        match self.body()? {
+            Body::Message(message) => append(&message, out),
+            Body::Record(record) if is_whole(&record) => out.extend_from_slice(&record),
+            Body::Record(_) => return Err(self.damaged()),
         }
-        out.extend_from_slice(&record);
         Ok(())
     }
 
-    /// From now on the message is read from there, where [`Self::append_record`] has put it.
-    pub fn move_to(&self, section: Arc<MessageSection>, offset: u32) {
-        let before = std::mem::replace(&mut *self.place(), Location::File(section, offset));
-        // Without the lock: the last message of a file takes the file with it.
-        drop(before);
+    fn body(&self) -> Result<Body, MessageLost> {
+        let content = self.block.content();
+        let position = content.slots.position(self.number);
+        let (place, span) = match &content.bodies {
+            Bodies::Memory(memory) => {
+                let message = memory.messages[position].clone();
+                drop(content);
+                return message.map(Body::Message).ok_or_else(|| self.damaged());
+            }
+            Bodies::File(place) => (place.clone(), content.slots.span(position)),
+        };
+        drop(content);
+        let mut record = vec![0; span.len()];
+        match place.file.read_exact_at(&mut record, place.offset + span.start as u64) {
+            Ok(()) => Ok(Body::Record(record)),
+            Err(source) => Err(MessageLost { bytes: self.bytes() as u64, source }),
+        }
     }
 
-    /// The message for as long as sessions keep it.
-    #[must_use]
-    pub fn downgrade(&self) -> WeakMessage {
-        WeakMessage(Arc::downgrade(&self.0))
-    }
-
-    fn read(&self, section: &MessageSection, offset: u32) -> Result<Vec<u8>, MessageLost> {
-        let mut record = vec![0; MESSAGE_HEADER_BYTES + self.bytes()];
-        section.read(&mut record, offset).map_err(|source| self.lost(source))?;
-        Ok(record)
-    }
-
-    fn lost(&self, source: io::Error) -> MessageLost {
-        MessageLost { bytes: self.bytes() as u64, source }
-    }
-
-    fn place(&self) -> MutexGuard<'_, Location> {
-        self.0.place.lock().unwrap_or_else(PoisonError::into_inner)
+    fn damaged(&self) -> MessageLost {
+        MessageLost { bytes: self.bytes() as u64, source: io::ErrorKind::InvalidData.into() }
     }
 }
 
-impl WeakMessage {
-    /// The message; `None` when no session keeps it any more.
-    #[must_use]
-    pub fn upgrade(&self) -> Option<StoredMessage> {
-        self.0.upgrade().map(StoredMessage)
+impl<Tag: Clone> Clone for StoredMessage<Tag> {
+    fn clone(&self) -> Self {
+        self.tagged(self.tag.clone())
     }
+}
 
-    /// Whether a session keeps it still.
-    #[must_use]
-    pub fn is_kept(&self) -> bool {
-        self.0.strong_count() > 0
+impl<Tag> Drop for StoredMessage<Tag> {
+    fn drop(&mut self) {
+        self.block.release(self.number);
+    }
+}
+
+impl<Tag: fmt::Debug> fmt::Debug for StoredMessage<Tag> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("StoredMessage").field(&self.head()).field(&self.tag).finish()
     }
 }
 
 /// The same message, or one that says the same.
-impl PartialEq for StoredMessage {
+impl<Tag: PartialEq> PartialEq for StoredMessage<Tag> {
     fn eq(&self, other: &Self) -> bool {
-        if Arc::ptr_eq(&self.0, &other.0) {
-            return true;
-        }
-        match (self.load(), other.load()) {
-            (Ok(one), Ok(another)) => one == another,
-            _ => false,
-        }
+        let say_the_same = || matches!((self.load(), other.load()), (Ok(a), Ok(b)) if a == b);
+        self.tag == other.tag && (self.key() == other.key() || say_the_same())
     }
 }
 

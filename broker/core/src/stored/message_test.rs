@@ -1,64 +1,87 @@
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use bytes::Bytes;
 
 use super::*;
-use crate::stored::decode_head;
+use crate::stored::{Cache, FileRange, MessageStore, check_records};
 
-fn message(payload: &[u8]) -> Arc<Message> {
-    let mut frame = vec![0x30, 3 + payload.len() as u8, 0, 1, b't'];
-    frame.insert(5, 0);
-    frame[1] += 1;
-    frame.extend_from_slice(payload);
-    Arc::new(Message::from_frame(QoS::ExactlyOnce, true, Millis(77), frame))
+/// Messages differ in every field.
+fn message(number: usize) -> Arc<Message> {
+    let qos = QoS::from_u8((number % 3) as u8).unwrap();
+    let expires_at = if number % 7 == 3 { Millis(number as u64) } else { Millis::NEVER };
+    let frame = number.to_string().repeat(1 + number % 5).into_bytes();
+    Arc::new(Message::from_frame(qos, number % 2 == 1, expires_at, frame))
 }
 
-fn moved(message: &Arc<Message>, change: impl FnOnce(&mut Vec<u8>)) -> StoredMessage {
-    let stored = StoredMessage::new(Arc::clone(message));
-    let mut file = b"before".to_vec();
-    stored.append_record(&mut file).unwrap();
-    change(&mut file);
-    let section = MessageSection::new(Arc::new(Bytes::from(file)), 2);
-    stored.move_to(section, 4);
-    stored
-}
-
-#[test]
-fn a_message_reads_the_same_from_memory_and_from_a_file() {
-    assert_eq!(size_of::<Stored>() + 2 * size_of::<usize>(), 56);
-    let message = message(b"payload");
-    assert_eq!(message.publish().unwrap().payload, b"payload");
-    let stored = StoredMessage::new(Arc::clone(&message));
-    assert!(stored.in_memory().is_some());
-    let elsewhere = moved(&message, |_| {});
-    assert!(elsewhere.in_memory().is_none());
-    assert_eq!(*elsewhere.load().unwrap(), *message);
-    assert_eq!((elsewhere.bytes(), elsewhere.qos()), (message.bytes(), QoS::ExactlyOnce));
-    assert_eq!(stored, elsewhere);
-
-    let (mut one, mut other) = (Vec::new(), Vec::new());
-    stored.append_record(&mut one).unwrap();
-    elsewhere.append_record(&mut other).unwrap();
-    assert_eq!(one, other);
-    assert_eq!(decode_head(&one), Some(stored.0.head));
+/// Moves a block to a file of its own, and gives the extent.
+fn write(block: &Block, change: impl FnOnce(&mut Vec<u8>)) -> Bytes {
+    let extent = block.extent().unwrap();
+    let mut bytes = extent.bytes().to_vec();
+    change(&mut bytes);
+    block.move_to(&extent, Arc::new(Bytes::from([b"before", &bytes[..]].concat())), 6);
+    bytes.into()
 }
 
 #[test]
-fn no_byte_of_a_message_in_a_file_changes_unnoticed() {
-    let message = message(b"payload");
-    let record_bytes = MESSAGE_HEADER_BYTES + message.bytes();
-    for position in 6..6 + record_bytes {
-        let damaged = moved(&message, |file| file[position] ^= 0x10);
-        assert!(damaged.load().is_err(), "byte {position}");
-        assert!(damaged.append_record(&mut Vec::new()).is_err(), "byte {position}");
+fn messages_stay_the_same_while_their_blocks_move_and_lose_others() {
+    let cached = Arc::<AtomicU64>::default();
+    let cache = Cache::new(Arc::clone(&cached));
+    let mut held: Vec<_> = (0..3_000).map(|n| (n, cache.keep(message(n)))).collect();
+    let mut earlier = usize::MAX;
+    for dropped in [11, 2, 5] {
+        held.retain(|(number, _)| number % dropped != 0);
+        let blocks = held.chunk_by(|a, b| Arc::ptr_eq(&a.1.block, &b.1.block));
+        let written: Vec<_> = blocks.map(|it| write(&it[0].1.block, |_| {}).len()).collect();
+        let bytes = written.iter().sum();
+        assert!(written.len() == 3 && bytes < std::mem::replace(&mut earlier, bytes));
+        for (number, stored) in &held {
+            assert_eq!(stored.load().unwrap(), message(*number));
+            assert_eq!(stored.head(), MessageHead::of(&message(*number)));
+        }
     }
-    assert!(moved(&message, |file| file.truncate(5 + record_bytes)).load().is_err());
+    assert_eq!((cached.load(Ordering::Relaxed), cache.oldest().is_none()), (0, true));
 }
 
 #[test]
-fn a_weak_message_is_there_for_as_long_as_it_is_kept() {
-    let stored = StoredMessage::new(message(b"x"));
-    let weak = stored.downgrade();
-    assert!(weak.is_kept());
-    assert_eq!(weak.upgrade(), Some(stored.clone()));
-    drop(stored);
-    assert!(!weak.is_kept() && weak.upgrade().is_none());
+fn holders_may_come_and_go_while_their_block_is_written() {
+    let cache = Cache::default();
+    let [first, second] = [1, 2].map(|number| cache.keep(message(number)));
+    let block = cache.oldest().unwrap();
+    let extent = block.extent().unwrap();
+    let (late, clone) = (cache.keep(message(3)), second.clone());
+    drop(first);
+    block.move_to(&extent, Arc::new(Bytes::copy_from_slice(extent.bytes())), 0);
+    drop(second);
+    assert!(block.dead_bytes() > 0);
+    write(&block, |_| {});
+    assert_eq!((clone.load().unwrap(), late.load().unwrap()), (message(2), message(3)));
+}
+
+#[test]
+fn a_message_leaves_memory_with_its_last_holder_however_many_it_had() {
+    let cache = Cache::default();
+    let (few, many) = (message(1), message(2));
+    let mut holders = vec![cache.keep(Arc::clone(&many)); 600_000];
+    drop(vec![cache.keep(Arc::clone(&few)); 3]);
+    holders.truncate(1);
+    assert_eq!((Arc::strong_count(&few), holders[0].load().unwrap()), (1, message(2)));
+    drop(holders);
+    assert_eq!(Arc::strong_count(&many), 1);
+}
+
+#[test]
+fn no_byte_of_an_extent_changes_unnoticed() {
+    let new = || Cache::default().keep(message(3));
+    let length = write(&new().block, |_| {}).len();
+    for position in 0..length {
+        let stored = new();
+        let file = Arc::new(write(&stored.block, |bytes| bytes[position] ^= 0x10));
+        assert!(check_records(&FileRange::new(file.clone(), 0, length as u64)).is_err());
+        let is_table_damaged = Block::open(file, length as u64, 0).is_err();
+        assert_ne!(stored.load().is_err(), is_table_damaged, "byte {position}");
+        assert_ne!(stored.append_record(&mut Vec::new()).is_err(), is_table_damaged);
+    }
+    let stored = new();
+    write(&stored.block, |bytes| bytes.truncate(length - 1));
+    assert!(stored.load().is_err());
 }

@@ -1,30 +1,39 @@
-//! Messages of durable sessions, wherever their bytes are: in memory, or in a file that others
-//! write.
+//! Queued messages, wherever their bytes are: in memory, or in a file that others write.
 //!
-//! Layer: above messages, below `shard`. Pure: it reads files through [`ReadAt`] and writes none.
+//! Pure: it reads files through [`ReadAt`] and writes none. See ADR 20.
 //!
-//! A session's queue holds a [`StoredMessage`] for each message: what queues decide by (size, QoS,
-//! RETAIN, expiry) and where the rest is. Whoever keeps files moves messages there when memory for
-//! them is spent ([`MessageStore`]); a snapshot that is written takes over what was moved.
+//! Messages that arrive together form a [`Block`]. A queue holds a [`StoredMessage`], which names a
+//! block and a slot in it. A block moves to a file, or to another file, without a change to any queue.
 
+mod block;
+mod cache;
+mod extent;
 mod message;
+mod range;
 mod record;
-mod section;
 mod sink;
+mod slots;
+mod source;
 
-pub use message::{MessageLost, StoredMessage, WeakMessage};
-pub(crate) use section::Sections;
-pub use section::{FileRange, MessageSection, RangeReader, ReadAt};
-pub use sink::Placed;
-pub(crate) use sink::Sink;
+use std::sync::Arc;
 
-pub(crate) use record::{MESSAGE_HEADER_BYTES, decode_head, is_whole};
+pub use block::Block;
+pub use cache::Cache;
+pub use extent::{Extent, Placement};
+pub(crate) use message::MessageKey;
+pub use message::{MessageLost, StoredMessage};
+pub use range::{FileRange, RangeReader, ReadAt};
+pub use record::check_records;
+pub(crate) use sink::{Link, Sink};
+pub(crate) use source::Source;
 
-/// Told of the messages that sessions keep, so that it can move them out of memory.
+use crate::router::Message;
+
+/// Keeps the messages of queues, and moves them out of memory.
 pub trait MessageStore: std::fmt::Debug + Send + Sync {
-    /// Sessions keep this message from now on; its bytes are in memory. Called where log entries are
-    /// applied: it never waits, least of all for a disk.
-    fn kept(&self, message: &StoredMessage);
+    /// Keeps a message for as long as the result or a clone of it lives. It is called where log
+    /// entries are applied, so it never waits for a disk.
+    fn keep(&self, message: Arc<Message>) -> StoredMessage;
 
     /// Whether messages come faster than they can leave memory: whoever has more for the log waits a
     /// little with it.
@@ -32,16 +41,9 @@ pub trait MessageStore: std::fmt::Debug + Send + Sync {
         false
     }
 
-    /// A message that sessions keep can't be read any more.
-    fn lost(&self, lost: &MessageLost);
-}
-
-/// Leaves all messages in memory.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct InMemory;
-
-impl MessageStore for InMemory {
-    fn kept(&self, _message: &StoredMessage) {}
-
+    /// A message can't be read any more.
     fn lost(&self, _lost: &MessageLost) {}
+
+    /// A user's messages were erased. Their bytes must leave the files too.
+    fn erased(&self) {}
 }

@@ -5,15 +5,31 @@
 
 use bytes::{Buf, BufMut};
 
-use super::message::MessageHead;
+use super::range::{FileRange, RangeReader};
 use crate::router::Message;
 use crate::types::{Millis, QoS};
 
 /// Bytes before the frame.
-pub(crate) const MESSAGE_HEADER_BYTES: usize = 18;
+pub(super) const MESSAGE_HEADER_BYTES: usize = 18;
 
 /// Where what the checksum covers begins.
 const CHECKED_FROM: usize = 8;
+
+/// What queues decide by.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct MessageHead {
+    pub(super) expires_at: Millis,
+    pub(super) bytes: u32,
+    pub(super) qos: QoS,
+    pub(super) retain: bool,
+}
+
+impl MessageHead {
+    pub(super) const fn of(message: &Message) -> Self {
+        let (expires_at, bytes) = (message.expires_at(), message.bytes() as u32);
+        Self { expires_at, bytes, qos: message.qos(), retain: message.retain() }
+    }
+}
 
 /// Appends a message.
 pub(super) fn append(message: &Message, out: &mut Vec<u8>) {
@@ -30,7 +46,7 @@ pub(super) fn append(message: &Message, out: &mut Vec<u8>) {
 
 /// What is known of a message by its first [`MESSAGE_HEADER_BYTES`]; `None` for anything else.
 /// Nothing is checked but what it needs.
-pub(crate) fn decode_head(mut bytes: &[u8]) -> Option<MessageHead> {
+pub(super) fn decode_head(mut bytes: &[u8]) -> Option<MessageHead> {
     if bytes.len() < MESSAGE_HEADER_BYTES {
         return None;
     }
@@ -43,7 +59,7 @@ pub(crate) fn decode_head(mut bytes: &[u8]) -> Option<MessageHead> {
 }
 
 /// Whether these are all bytes of one message, as they were written.
-pub(crate) fn is_whole(bytes: &[u8]) -> bool {
+pub(super) fn is_whole(bytes: &[u8]) -> bool {
     let Some(head) = decode_head(bytes) else { return false };
     let crc = (&bytes[4..CHECKED_FROM]).get_u32_le();
     bytes.len() == MESSAGE_HEADER_BYTES + head.bytes as usize
@@ -55,4 +71,23 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Message> {
     let head = decode_head(bytes).filter(|_| is_whole(bytes))?;
     let frame = &bytes[MESSAGE_HEADER_BYTES..];
     Some(Message::from_frame(head.qos, head.retain, head.expires_at, frame))
+}
+
+/// Passes over the next record; `None` unless it is whole.
+pub(super) fn take_record(reader: &mut RangeReader<'_>) -> Option<MessageHead> {
+    let head = decode_head(reader.peek(MESSAGE_HEADER_BYTES)?)?;
+    is_whole(reader.take(MESSAGE_HEADER_BYTES + head.bytes as usize)?).then_some(head)
+}
+
+/// Reads a row of records, such as a segment.
+///
+/// # Errors
+/// The offset of the first record that is damaged or can't be read.
+pub fn check_records(range: &FileRange) -> Result<(), u64> {
+    let mut reader = range.reader();
+    while reader.left() > 0 {
+        let offset = reader.offset();
+        take_record(&mut reader).ok_or(offset)?;
+    }
+    Ok(())
 }

@@ -1,32 +1,54 @@
 //! Writes a snapshot part by part. Pure: the file behind it is whoever's calls.
 
+use std::collections::HashMap;
 use std::io;
 use std::mem;
+use std::sync::Arc;
 
-use serde::Serialize;
+use foldhash::fast::FixedState;
+use serde::{Deserialize, Serialize};
 
-use super::message::StoredMessage;
-use super::section::{FileRange, Sections};
+use super::{Block, StoredMessage};
+
+/// Most items in one part of a list. A shorter part ends the list.
+pub(super) const LIST_PART: usize = 4_096;
+
+/// Names a message that stays in its segment.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct Link {
+    /// The block's place in the snapshot's list, counted from that of the previous link.
+    pub(super) step: isize,
+    pub(super) number: u16,
+}
 
 /// What a snapshot is written to.
 pub(crate) struct Sink<'a> {
     out: &'a mut dyn io::Write,
-    offset: u64,
     scratch: Vec<u8>,
-    placed: Vec<(StoredMessage, u64)>,
+    has_links: bool,
+    /// The blocks of all messages so far, and their places by address.
+    blocks: Vec<Arc<Block>>,
+    places: HashMap<usize, isize, FixedState>,
+    last_place: isize,
 }
 
-/// Where a snapshot has the messages that were in a file before.
-#[derive(Debug, Default)]
-pub struct Placed(Vec<(StoredMessage, u64)>);
-
 impl<'a> Sink<'a> {
-    pub(crate) const fn new(out: &'a mut dyn io::Write) -> Self {
-        Self { out, offset: 0, scratch: Vec::new(), placed: Vec::new() }
+    /// For a snapshot that contains its messages.
+    pub(crate) fn new(out: &'a mut dyn io::Write) -> Self {
+        let (scratch, blocks, places) = Default::default();
+        Self { out, scratch, has_links: false, blocks, places, last_place: 0 }
+    }
+
+    /// For a snapshot that only names them.
+    pub(crate) fn linking(out: &'a mut dyn io::Write) -> Self {
+        Self { has_links: true, ..Self::new(out) }
+    }
+
+    pub(crate) const fn has_links(&self) -> bool {
+        self.has_links
     }
 
     pub(crate) fn put(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.offset += bytes.len() as u64;
         self.out.write_all(bytes)
     }
 
@@ -35,41 +57,47 @@ impl<'a> Sink<'a> {
         let mut scratch = mem::take(&mut self.scratch);
         scratch.clear();
         scratch.extend_from_slice(&[0; 4]);
-        let mut scratch = postcard::to_extend(value, scratch).map_err(io::Error::other)?;
-        let length = u32::try_from(scratch.len() - 4).map_err(io::Error::other)?;
-        scratch[..4].copy_from_slice(&length.to_le_bytes());
-        self.put(&scratch)?;
-        self.scratch = scratch;
-        Ok(())
+        self.scratch = postcard::to_extend(value, scratch).map_err(io::Error::other)?;
+        let length = u32::try_from(self.scratch.len() - 4).map_err(io::Error::other)?;
+        self.scratch[..4].copy_from_slice(&length.to_le_bytes());
+        self.out.write_all(&self.scratch)
+    }
+
+    /// The forms of any number of items, in parts.
+    pub(crate) fn put_list<I, T: Serialize>(
+        &mut self,
+        mut items: impl Iterator<Item = I>,
+        mut form: impl FnMut(&mut Self, I) -> T,
+    ) -> io::Result<()> {
+        loop {
+            let part: Vec<T> = items.by_ref().take(LIST_PART).map(|it| form(self, it)).collect();
+            self.put_part(&part)?;
+            if part.len() < LIST_PART {
+                return Ok(());
+            }
+        }
     }
 
     /// A message as it stands in files.
-    pub(crate) fn put_message(&mut self, message: &StoredMessage) -> io::Result<()> {
-        let mut scratch = mem::take(&mut self.scratch);
-        scratch.clear();
-        message.append_record(&mut scratch).map_err(io::Error::other)?;
-        if message.in_memory().is_none() {
-            self.placed.push((message.clone(), self.offset));
-        }
-        self.put(&scratch)?;
-        self.scratch = scratch;
-        Ok(())
+    pub(crate) fn put_message<Tag>(&mut self, message: &StoredMessage<Tag>) -> io::Result<()> {
+        self.link(message);
+        self.scratch.clear();
+        message.append_record(&mut self.scratch).map_err(io::Error::other)?;
+        self.out.write_all(&self.scratch)
     }
 
-    pub(crate) fn finish(self) -> Placed {
-        Placed(self.placed)
+    /// Links must be followed in the order in which they were made.
+    pub(crate) fn link<Tag>(&mut self, message: &StoredMessage<Tag>) -> Link {
+        let (address, number) = message.key();
+        let place = *self.places.entry(address).or_insert_with(|| {
+            self.blocks.push(Arc::clone(&message.block));
+            self.blocks.len() as isize - 1
+        });
+        Link { step: place - mem::replace(&mut self.last_place, place), number }
     }
-}
 
-impl Placed {
-    /// From now on those messages are read from the snapshot, whose content is this range.
-    pub fn take_over(self, content: &FileRange) {
-        let mut sections = Sections::new(content);
-        for (message, offset) in self.0 {
-            if message.in_memory().is_none() {
-                let (section, within) = sections.place(offset);
-                message.move_to(section, within);
-            }
-        }
+    /// The blocks of the snapshot's messages.
+    pub(crate) fn finish(self) -> Vec<Arc<Block>> {
+        self.blocks
     }
 }

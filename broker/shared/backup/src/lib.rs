@@ -33,7 +33,7 @@ const HEADER_BYTES_MAX: u32 = 64 << 10;
 const DIGEST_BYTES: usize = 32;
 
 /// Largest state that is restored: what a broker takes from another one.
-pub const STATE_BYTES_MAX: u64 = 4 << 30;
+pub const STATE_BYTES_MAX: u64 = 256 << 30;
 
 /// A backup can't be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

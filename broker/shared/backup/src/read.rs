@@ -64,7 +64,12 @@ impl BackupReader {
         self.header.as_ref()
     }
 
-    /// The header and the state.
+    /// Takes the state that has come so far. It counts only once [`Self::finish`] succeeds.
+    pub fn take_state(&mut self) -> Bytes {
+        self.state.as_mut().map(|state| state.split().freeze()).unwrap_or_default()
+    }
+
+    /// The header, and the state that was not taken.
     ///
     /// # Errors
     /// `Damaged` when the end is missing.

@@ -129,7 +129,7 @@ pub(crate) fn run(args: &QueuedArgs) -> Result<Report> {
     let messages = per_session * args.sessions;
     broker.settle(SETTLES_WITHIN)?;
     let resident = usage(broker.pid()?)?.resident_bytes;
-    let (disk_bytes, spilled_bytes) = (broker.disk_bytes(""), broker.disk_bytes("queues"));
+    let (disk_bytes, spilled_bytes) = (broker.disk_bytes(""), broker.disk_bytes("segments"));
     broker.kill();
     let began = Instant::now();
     broker.start()?;

@@ -11,16 +11,16 @@ use super::form::{form_of, record_of};
 use super::write::Places;
 use super::{Records, SessionsSnapshot};
 use crate::durable_sessions::delayed::Delayed;
-use crate::durable_sessions::record::Entry;
+use crate::durable_sessions::entry::Entry;
 use crate::router::Message;
-use crate::stored::{Sink, StoredMessage};
+use crate::stored::{Cache, MessageStore, Sink};
 
 impl SessionsSnapshot {
     /// Writes the sessions for members that may know no other layout.
     pub(crate) fn write_earlier(&self, sink: &mut Sink<'_>) -> io::Result<()> {
         sink.put_part(&self.control)?;
         let queues = || self.records.iter().flat_map(|record| &record.queue);
-        let messages = || queues().filter_map(|entry| entry.message.as_ref());
+        let messages = || queues().filter_map(Entry::stored);
         // Numbered anew each time, and always alike.
         let mut all = Places::default();
         let count = messages().filter(|message| all.of(message).1).count();
@@ -34,7 +34,7 @@ impl SessionsSnapshot {
         all = Places::default();
         sink.put(&(self.records.len() as u64).to_le_bytes())?;
         for record in &self.records {
-            let place = |entry: &Entry| entry.message.as_ref().map(|message| all.of(message).0);
+            let place = |entry: &Entry| entry.stored().map(|message| all.of(message).0);
             let places: Vec<Option<u32>> = record.queue.iter().map(place).collect();
             sink.put_part(&form_of(record, &places))?;
         }
@@ -46,9 +46,9 @@ impl SessionsSnapshot {
     pub(crate) fn decode_earlier(bytes: &mut Bytes, has_delayed: bool) -> Option<Self> {
         let control = take(bytes)?;
         let count = bytes.try_get_u64_le().ok()?;
-        let mut messages = Vec::new();
+        let (cache, mut messages) = (Cache::default(), Vec::new());
         for _ in 0..count {
-            messages.push(StoredMessage::new(Arc::new(take::<Message>(bytes)?)));
+            messages.push(cache.keep(Arc::new(take::<Message>(bytes)?)));
         }
         let count = bytes.try_get_u64_le().ok()?;
         let mut records = Records::default();
@@ -59,7 +59,7 @@ impl SessionsSnapshot {
             true => decode_delayed(bytes)?,
             false => Delayed::default(),
         };
-        Some(Self { control, records, delayed, in_memory: messages, ..Self::default() })
+        Some(Self { control, records, delayed, ..Self::default() })
     }
 }
 
@@ -114,7 +114,6 @@ mod tests {
         let mut bytes = Bytes::from(bytes);
         let read = SessionsSnapshot::decode_earlier(&mut bytes, true).unwrap();
         assert!(bytes.is_empty());
-        assert_eq!(read.in_memory.len(), 2);
         let before = machine.encoded();
         machine.store = SessionStore::default();
         machine.store.install(read);

@@ -2,23 +2,31 @@
 //!
 //! Each part is `[u32 length][postcard]`: serial, site, last number and count of feeds; per feed its head and
 //! count of messages; per message its number, lane and place among all messages of feeds. A message
-//! itself follows the first part that names its place.
+//! itself follows the first part that names its place. With links, a list follows each head instead: the
+//! step to each number, the lane and the link.
 
 use std::io;
 
-use super::read::take_message;
 use super::write::Places;
 use crate::feeds::{Feed, FeedsState, Head};
-use crate::stored::{RangeReader, Sections, Sink};
+use crate::stored::{Link, RangeReader, Sink, Source};
 
 pub(super) fn write(state: &FeedsState, sink: &mut Sink<'_>) -> io::Result<()> {
     sink.put_part(&(state.serial, state.site, state.last_number, state.feeds.len() as u64))?;
     let mut places = Places::default();
     for feed in &state.feeds {
         sink.put_part(&(&feed.head, feed.items.len() as u64))?;
-        for (number, item) in &feed.items {
+        if sink.has_links() {
+            let mut last = 0;
+            sink.put_list(feed.items.after(0), |sink, item| {
+                let step = item.number - std::mem::replace(&mut last, item.number);
+                (step, item.lane, sink.link(&item.message))
+            })?;
+            continue;
+        }
+        for item in feed.items.after(0) {
             let (place, is_new) = places.of(&item.message);
-            sink.put_part(&(number, item.lane, place))?;
+            sink.put_part(&(item.number, item.lane, place))?;
             if is_new {
                 sink.put_message(&item.message)?;
             }
@@ -27,19 +35,23 @@ pub(super) fn write(state: &FeedsState, sink: &mut Sink<'_>) -> io::Result<()> {
     Ok(())
 }
 
-pub(super) fn read(
-    reader: &mut RangeReader<'_>,
-    sections: &mut Sections<'_>,
-) -> Option<FeedsState> {
+pub(super) fn read(reader: &mut RangeReader<'_>, source: &mut Source<'_>) -> Option<FeedsState> {
     let (serial, site, last_number, count): (u64, u64, u64, u64) = reader.take_part()?;
     let (mut feeds, mut messages) = (Vec::new(), Vec::new());
     for _ in 0..count {
         let (head, count): (Head, u64) = reader.take_part()?;
         let mut feed = Feed::from(head);
-        for _ in 0..count {
+        if source.has_links() {
+            let mut number = 0u64;
+            reader.take_list(|(step, lane, link): (u64, u64, Link)| {
+                number = number.checked_add(step)?;
+                source.follow(link).map(|message| feed.insert(number, lane, message))
+            })?;
+        }
+        for _ in feed.items.len() as u64..count {
             let (number, lane, place): (u64, u64, u32) = reader.take_part()?;
             if place as usize == messages.len() {
-                messages.push(take_message(reader, sections)?);
+                messages.push(source.take_message(reader)?);
             }
             feed.insert(number, lane, messages.get(place as usize)?.clone());
         }

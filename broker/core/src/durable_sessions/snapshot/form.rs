@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::durable_sessions::SessionHolder;
 use crate::durable_sessions::control::Proposer;
-use crate::durable_sessions::record::{Entry, Progress, SessionRecord, StoredWill};
+use crate::durable_sessions::entry::{Entry, Progress};
+use crate::durable_sessions::record::{SessionRecord, StoredWill};
 use crate::durable_sessions::store::Turns;
 use crate::router::Message;
 use crate::session::SubscriptionState;
@@ -31,6 +32,29 @@ pub(super) struct EntryForm {
     message: Option<u32>,
     subscription_ids: Vec<SubscriptionId>,
     share: Option<Arc<str>>,
+}
+
+impl EntryForm {
+    pub(super) fn of(entry: &Entry, place: Option<u32>) -> Self {
+        Self {
+            progress: entry.progress(),
+            qos: entry.qos(),
+            retain: entry.retain(),
+            message: place,
+            subscription_ids: entry.subscription_ids().unwrap_or_default().to_vec(),
+            share: entry.share().cloned(),
+        }
+    }
+
+    /// Appends such an entry to a session's queue.
+    pub(super) fn add_to(&self, record: &mut SessionRecord, message: Option<&StoredMessage>) {
+        let ids = (!self.subscription_ids.is_empty()).then(|| self.subscription_ids[..].into());
+        let entry = Entry::restored(message, self.progress, self.qos, self.retain);
+        match entry.progress() {
+            Progress::Done => record.queue.push_back(entry),
+            _ => record.push(entry.by(ids, self.share.clone())),
+        }
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -66,14 +90,7 @@ pub(super) struct ClaimedForm {
 
 /// The form of a session; `places` are those of its messages, in order.
 pub(super) fn form_of(record: &SessionRecord, places: &[Option<u32>]) -> RecordForm {
-    let queue = record.queue.iter().zip(places).map(|(entry, place)| EntryForm {
-        progress: entry.progress,
-        qos: entry.qos,
-        retain: entry.retain,
-        message: *place,
-        subscription_ids: entry.subscription_ids().unwrap_or_default().to_vec(),
-        share: entry.share().cloned(),
-    });
+    let queue = record.queue.iter().zip(places).map(|(entry, place)| EntryForm::of(entry, *place));
     RecordForm {
         client_id: record.client_id.clone(),
         username: record.username.clone(),
@@ -100,17 +117,11 @@ pub(super) fn record_of(form: RecordForm, messages: &[StoredMessage]) -> Option<
     let mut record = SessionRecord::new(form.client_id);
     for entry in form.queue {
         let message = match entry.message {
-            Some(place) => Some(messages.get(place as usize)?.clone()),
+            Some(place) => Some(messages.get(place as usize)?),
             None => None,
         };
-        let ids = entry.subscription_ids;
-        let ids = (!ids.is_empty()).then(|| ids.into());
-        let kept = Entry::restored(message, entry.progress, entry.qos, entry.retain);
-        record.queue.push_back(kept.by(ids, entry.share));
+        entry.add_to(&mut record, message);
     }
-    let live = record.queue.iter().filter(|entry| entry.progress != Progress::Done);
-    record.messages = live.clone().count() as u64;
-    record.bytes = live.map(Entry::bytes).sum();
     Some(SessionRecord {
         username: form.username,
         expiry_seconds: form.expiry_seconds,

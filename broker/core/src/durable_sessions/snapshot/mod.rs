@@ -7,10 +7,13 @@
 //! Behind the sessions stand the delayed messages: `[u64 last number][u64 messages]`, then per
 //! message `[u32 length][message]`. What has a length in front is postcard. From feature level 5 on, the
 //! feeds follow (`feeds.rs`), and from level 7 on `[u32 length][broadcasts][u32 length][sweeps]`.
+//!
+//! With links, a session has no messages in front and an empty queue. Its queue follows it (`linked.rs`).
 
 mod earlier;
 mod feeds;
 mod form;
+mod linked;
 mod plain;
 mod read;
 mod write;
@@ -25,7 +28,6 @@ use super::store::SessionStore;
 use super::sweep::Sweeps;
 use super::table::Records;
 use crate::feeds::FeedsState;
-use crate::stored::StoredMessage;
 
 use form::ControlForm;
 pub use plain::PlainSession;
@@ -39,8 +41,6 @@ pub struct SessionsSnapshot {
     broadcasts: Broadcasts,
     sweeps: Sweeps,
     feeds: FeedsState,
-    /// Messages that were read into memory, as the file is of an earlier version.
-    in_memory: Vec<StoredMessage>,
 }
 
 impl SessionStore {
@@ -67,7 +67,6 @@ impl SessionStore {
             broadcasts,
             sweeps: control.sweeps.clone(),
             feeds,
-            in_memory: Vec::new(),
         }
     }
 
@@ -77,9 +76,6 @@ impl SessionStore {
         let SessionsSnapshot { records, delayed, broadcasts, sweeps, feeds, .. } = snapshot;
         let control =
             Control { attachments, proposers, delayed, broadcasts, sweeps, ..Control::default() };
-        for message in snapshot.in_memory {
-            self.messages().kept(&message);
-        }
         PreparedSessions::new(self.seed, control, records, turns, feeds)
     }
 

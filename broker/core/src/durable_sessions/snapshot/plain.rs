@@ -4,11 +4,12 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use super::{ControlForm, Records, SessionsSnapshot};
+use crate::durable_sessions::entry::{Entry, Progress};
 use crate::durable_sessions::packet_id_of;
-use crate::durable_sessions::record::{Entry, Progress, SPAN_MAX, SessionRecord};
+use crate::durable_sessions::record::{SPAN_MAX, SessionRecord};
 use crate::router::Message;
 use crate::session::{DeliveryState, InFlightState, SessionState};
-use crate::stored::{MessageLost, StoredMessage};
+use crate::stored::{Cache, MessageKey, MessageLost, MessageStore, StoredMessage};
 use crate::types::{Millis, QoS};
 
 /// A session whose client is not connected.
@@ -26,12 +27,12 @@ impl PlainSession {
 }
 
 /// Messages by address, so that a message of many queues is kept once.
-type Shared = HashMap<*const Message, StoredMessage>;
+type Shared = (HashMap<*const Message, StoredMessage>, Cache);
 
 impl SessionsSnapshot {
     /// A snapshot of sessions with distinct Client Identifiers.
     pub(crate) fn from_plain(sessions: &[PlainSession]) -> Self {
-        let mut shared = Shared::new();
+        let mut shared = Shared::default();
         let numbered = (1..).zip(sessions);
         let records: Records = numbered
             .map(|(attachment, session)| SessionRecord {
@@ -90,34 +91,34 @@ fn record(session: &PlainSession, shared: &mut Shared) -> SessionRecord {
     record
 }
 
-fn entry(delivery: &DeliveryState, shared: &mut Shared) -> Entry {
+fn entry(delivery: &DeliveryState, (shared, cache): &mut Shared) -> Entry {
     let DeliveryState { message, qos, retain, subscription_ids, share } = delivery;
     let stored = shared.entry(Arc::as_ptr(message));
-    let stored = stored.or_insert_with(|| StoredMessage::new(Arc::clone(message)));
+    let stored = stored.or_insert_with(|| cache.keep(Arc::clone(message)));
     let ids = (!subscription_ids.is_empty()).then(|| subscription_ids.as_slice().into());
-    Entry::new(stored.clone(), *qos, *retain).by(ids, share.clone())
+    Entry::new(stored, *qos, *retain).by(ids, share.clone())
 }
 
 fn plain(
     record: &SessionRecord,
-    loaded: &mut HashMap<usize, Arc<Message>>,
+    loaded: &mut HashMap<MessageKey, Arc<Message>>,
 ) -> Result<PlainSession, MessageLost> {
     let (mut in_flight, mut queue) = (Vec::new(), Vec::new());
     let mut next = record.first_seq;
     // A connected client may have been sent the whole window.
     let sent_to = record.holder.map_or(record.sent_to, |_| record.window_end().saturating_sub(1));
     for (seq, entry) in (record.first_seq..).zip(&record.queue) {
-        if entry.progress == Progress::Done {
+        if entry.progress() == Progress::Done {
             continue;
         }
         let mut delivery = None;
-        if let Some(stored) = &entry.message {
+        if let Some(stored) = entry.stored() {
             let message = loaded.get(&stored.key()).cloned().map_or_else(|| stored.load(), Ok)?;
             loaded.insert(stored.key(), Arc::clone(&message));
             delivery = Some(DeliveryState {
                 message,
-                qos: entry.qos,
-                retain: entry.retain,
+                qos: entry.qos(),
+                retain: entry.retain(),
                 subscription_ids: entry.subscription_ids().unwrap_or_default().to_vec(),
                 share: entry.share().cloned(),
             });

@@ -9,16 +9,14 @@ use super::{Records, SessionsSnapshot};
 use crate::cluster_state::Feature;
 use crate::durable_sessions::delayed::Delayed;
 use crate::durable_sessions::record::SessionRecord;
-use crate::stored::{
-    MESSAGE_HEADER_BYTES, RangeReader, Sections, StoredMessage, decode_head, is_whole,
-};
+use crate::stored::{RangeReader, Source};
 
 impl SessionsSnapshot {
     /// Reads what [`Self::write`] wrote at this feature level, and leaves what is behind it. `None` for
     /// anything else.
     pub(crate) fn read(
         reader: &mut RangeReader<'_>,
-        sections: &mut Sections<'_>,
+        source: &mut Source<'_>,
         feature_level: u16,
     ) -> Option<Self> {
         let control = reader.take_part()?;
@@ -28,15 +26,18 @@ impl SessionsSnapshot {
         for _ in 0..count {
             let new = reader.take(4)?.get_u32_le();
             for _ in 0..new {
-                messages.push(take_message(reader, sections)?);
+                messages.push(source.take_message(reader)?);
             }
-            let record = match Feature::Claims.is_in(feature_level) {
+            let mut record = match Feature::Claims.is_in(feature_level) {
                 true => {
                     let ClaimedForm { session, claim } = reader.take_part()?;
                     SessionRecord { claim, ..record_of(session, &messages)? }
                 }
                 false => record_of(reader.take_part()?, &messages)?,
             };
+            if source.has_links() {
+                super::linked::read(&mut record, reader, source)?;
+            }
             records.push(Arc::new(record));
         }
         let last = reader.take(8)?.get_u64_le();
@@ -47,7 +48,7 @@ impl SessionsSnapshot {
         }
         let delayed = Delayed::from_parts(last, held);
         let feeds = match Feature::Feeds.is_in(feature_level) {
-            true => super::feeds::read(reader, sections)?,
+            true => super::feeds::read(reader, source)?,
             false => Default::default(),
         };
         let broadcasts = match Feature::Broadcasts.is_in(feature_level) {
@@ -58,16 +59,6 @@ impl SessionsSnapshot {
             true => reader.take_part()?,
             false => Default::default(),
         };
-        Some(Self { control, records, delayed, broadcasts, sweeps, feeds, in_memory: Vec::new() })
+        Some(Self { control, records, delayed, broadcasts, sweeps, feeds })
     }
-}
-
-pub(super) fn take_message(
-    reader: &mut RangeReader<'_>,
-    sections: &mut Sections<'_>,
-) -> Option<StoredMessage> {
-    let (section, offset) = sections.place(reader.offset());
-    let head = decode_head(reader.peek(MESSAGE_HEADER_BYTES)?)?;
-    let record = reader.take(MESSAGE_HEADER_BYTES + head.bytes as usize)?;
-    is_whole(record).then(|| StoredMessage::in_file(head, section, offset))
 }

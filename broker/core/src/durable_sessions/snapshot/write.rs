@@ -6,18 +6,18 @@ use std::io;
 use super::SessionsSnapshot;
 use super::form::{ClaimedForm, form_of};
 use crate::cluster_state::Feature;
-use crate::stored::{Sink, StoredMessage};
+use crate::stored::{MessageKey, Sink, StoredMessage};
 
 /// Places of messages that may stand in more than one queue.
 #[derive(Default)]
 pub(super) struct Places {
-    shared: HashMap<usize, u32>,
+    shared: HashMap<MessageKey, u32>,
     next: u32,
 }
 
 impl Places {
     /// The message's place, and whether it is a new one.
-    pub(super) fn of(&mut self, message: &StoredMessage) -> (u32, bool) {
+    pub(super) fn of<Tag>(&mut self, message: &StoredMessage<Tag>) -> (u32, bool) {
         let next = self.next;
         // Most messages stand in one queue: those are not looked up.
         let place = match message.is_shared() {
@@ -39,8 +39,8 @@ impl SessionsSnapshot {
         let (mut places, mut new) = (Vec::new(), Vec::new());
         for record in &self.records {
             places.clear();
-            for entry in &record.queue {
-                let message = entry.message.as_ref();
+            for entry in record.queue.iter().take_while(|_| !sink.has_links()) {
+                let message = entry.stored();
                 places.push(message.map(|message| {
                     let (place, is_new) = all.of(message);
                     new.extend(is_new.then_some(message));
@@ -55,6 +55,9 @@ impl SessionsSnapshot {
             match has_claims {
                 true => sink.put_part(&ClaimedForm { session, claim })?,
                 false => sink.put_part(&session)?,
+            }
+            if sink.has_links() {
+                super::linked::write(record, sink)?;
             }
         }
         self.write_delayed(sink)?;
@@ -82,13 +85,7 @@ impl SessionsSnapshot {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
-    use bytes::Bytes;
-
-    use crate::cluster_state::FEATURE_LEVEL_MAX;
     use crate::durable_sessions::testing::{Machine, session};
-    use crate::stored::{FileRange, Sink};
     use crate::types::QoS;
 
     /// Two sessions with messages, one of them for both, that lie in a file.
@@ -113,22 +110,5 @@ mod tests {
         let count = written.windows(4).filter(|bytes| bytes == b"both").count();
         // Topic and payload, and what both sessions have subscribed to.
         assert_eq!(count, 2 + 2);
-    }
-
-    #[test]
-    fn messages_in_files_are_read_from_the_snapshot_that_takes_them_over() {
-        let machine = machine();
-        let mut written = Vec::new();
-        let mut sink = Sink::new(&mut written);
-        machine.store.snapshot().write(&mut sink, FEATURE_LEVEL_MAX).unwrap();
-        let placed = sink.finish();
-        // Behind something else, in a file that says another thing where it is not read.
-        let mut file = vec![0; 100];
-        file.extend_from_slice(&written);
-        let range = FileRange::new(Arc::new(Bytes::from(file)), 100, written.len() as u64);
-        placed.take_over(&range);
-        assert_eq!(machine.payloads("a"), ["a", "both", "a"]);
-        assert_eq!(machine.payloads("b"), ["both", "b"]);
-        assert_eq!(machine.encoded(), written);
     }
 }

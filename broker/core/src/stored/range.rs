@@ -7,6 +7,8 @@ use std::sync::Arc;
 use bytes::Buf;
 use serde::de::DeserializeOwned;
 
+use super::sink::LIST_PART;
+
 /// Bytes that can be read at any place, from any thread.
 pub trait ReadAt: fmt::Debug + Send + Sync {
     /// Fills the buffer from `offset` on.
@@ -14,6 +16,11 @@ pub trait ReadAt: fmt::Debug + Send + Sync {
     /// # Errors
     /// The bytes can't be read, or there are not that many.
     fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()>;
+
+    /// The file's identifier, if it is a segment.
+    fn segment(&self) -> Option<u64> {
+        None
+    }
 }
 
 impl ReadAt for bytes::Bytes {
@@ -22,26 +29,6 @@ impl ReadAt for bytes::Bytes {
         let bytes = self.get(start..).and_then(|rest| rest.get(..buffer.len()));
         buffer.copy_from_slice(bytes.ok_or(io::ErrorKind::UnexpectedEof)?);
         Ok(())
-    }
-}
-
-/// A part of a file that messages lie in. It is there for as long as one of them is: whoever
-/// removes the file does so when the last section of it is dropped.
-#[derive(Debug)]
-pub struct MessageSection {
-    file: Arc<dyn ReadAt>,
-    base: u64,
-}
-
-impl MessageSection {
-    /// The section of a file that begins at `base`.
-    #[must_use]
-    pub fn new(file: Arc<dyn ReadAt>, base: u64) -> Arc<Self> {
-        Arc::new(Self { file, base })
-    }
-
-    pub(super) fn read(&self, buffer: &mut [u8], offset: u32) -> io::Result<()> {
-        self.file.read_exact_at(buffer, self.base + u64::from(offset))
     }
 }
 
@@ -66,6 +53,12 @@ impl FileRange {
         self.bytes
     }
 
+    /// The first so many bytes.
+    #[must_use]
+    pub fn front(&self, bytes: u64) -> Self {
+        Self { bytes: bytes.min(self.bytes), ..self.clone() }
+    }
+
     /// At most `count_max` bytes from `offset` on; fewer at the end.
     ///
     /// # Errors
@@ -85,11 +78,14 @@ impl FileRange {
     }
 }
 
+impl From<Vec<u8>> for FileRange {
+    fn from(bytes: Vec<u8>) -> Self {
+        Self { start: 0, bytes: bytes.len() as u64, file: Arc::new(bytes::Bytes::from(bytes)) }
+    }
+}
+
 /// Bytes read from the file at a time.
 const READ_BYTES: usize = 256 << 10;
-
-/// Offsets in a section are below this.
-const SECTION_BYTES: u64 = 1 << 30;
 
 /// Reads a range in order.
 #[derive(Debug)]
@@ -102,7 +98,12 @@ pub struct RangeReader<'a> {
     taken: usize,
 }
 
-impl RangeReader<'_> {
+impl<'a> RangeReader<'a> {
+    /// The file, and where the next byte is in it.
+    pub(super) const fn place(&self) -> (&'a Arc<dyn ReadAt>, u64) {
+        (&self.range.file, self.range.start + self.offset())
+    }
+
     /// Where the next byte is, counted from the beginning of the range.
     #[must_use]
     pub const fn offset(&self) -> u64 {
@@ -145,30 +146,19 @@ impl RangeReader<'_> {
         let length = self.take(4)?.get_u32_le() as usize;
         postcard::from_bytes(self.take(length)?).ok()
     }
-}
 
-/// Cuts a range into sections as messages in it are met, in order.
-#[derive(Debug)]
-pub(crate) struct Sections<'a> {
-    range: &'a FileRange,
-    current: Option<(u64, Arc<MessageSection>)>,
-}
-
-impl<'a> Sections<'a> {
-    pub(crate) const fn new(range: &'a FileRange) -> Self {
-        Self { range, current: None }
-    }
-
-    /// The section of what stands at an offset of the range, and its offset in there.
-    pub(crate) fn place(&mut self, offset: u64) -> (Arc<MessageSection>, u32) {
-        if let Some((base, section)) = &self.current
-            && offset >= *base
-            && offset - base < SECTION_BYTES
-        {
-            return (Arc::clone(section), (offset - base) as u32);
+    /// Gives `each` the items of a list, until it fails.
+    pub(crate) fn take_list<T: DeserializeOwned>(
+        &mut self,
+        mut each: impl FnMut(T) -> Option<()>,
+    ) -> Option<()> {
+        loop {
+            let part: Vec<T> = self.take_part()?;
+            let is_last = part.len() < LIST_PART;
+            part.into_iter().try_for_each(&mut each)?;
+            if is_last {
+                return Some(());
+            }
         }
-        let section = MessageSection::new(Arc::clone(&self.range.file), self.range.start + offset);
-        self.current = Some((offset, Arc::clone(&section)));
-        (section, 0)
     }
 }

@@ -1,0 +1,56 @@
+//! Which segments are worth a copy of what is alive in them. Pure.
+
+use std::collections::BTreeSet;
+
+/// A segment as a snapshot finds it.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Usage {
+    pub(super) id: u64,
+    pub(super) bytes: u64,
+    pub(super) alive: u64,
+    /// It may hold erased messages.
+    pub(super) is_tainted: bool,
+}
+
+/// The most that one snapshot copies of so many bytes. The disk keeps that much room.
+pub(super) fn budget(bytes: u64, segment_bytes: u64) -> u64 {
+    (bytes / 8).max(segment_bytes).min(bytes / 2)
+}
+
+/// The segments to empty now, the cheapest first, and whether others wait for the next snapshot.
+pub(super) fn choose(mut all: Vec<Usage>, segment_bytes: u64) -> (BTreeSet<u64>, bool) {
+    let budget = budget(all.iter().map(|one| one.bytes).sum(), segment_bytes);
+    all.retain(|one| one.alive * 2 < one.bytes || one.is_tainted);
+    all.sort_by_key(|one| one.alive);
+    let mut copied = 0;
+    let fits = |one: &&Usage| {
+        copied += one.alive;
+        copied <= budget.max(one.alive)
+    };
+    let chosen: BTreeSet<u64> = all.iter().take_while(fits).map(|one| one.id).collect();
+    let has_more = chosen.len() < all.len();
+    (chosen, has_more)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn chosen(alive: &[u64], is_tainted: bool) -> (Vec<u64>, bool) {
+        let usage = |(id, &alive)| Usage { id, bytes: 100, alive, is_tainted };
+        let (chosen, has_more) = choose((0..).zip(alive).map(usage).collect(), 100);
+        (chosen.into_iter().collect(), has_more)
+    }
+
+    #[test]
+    fn segments_that_are_less_than_half_alive_go_within_the_budget() {
+        assert_eq!(chosen(&[50, 49, 100, 0], false), (vec![1, 3], false));
+        assert_eq!(chosen(&[45, 40, 30, 20], false), (vec![1, 2, 3], true));
+    }
+
+    #[test]
+    fn a_segment_with_erased_messages_goes_however_full_it_is() {
+        assert_eq!(chosen(&[99], true), (vec![0], false));
+        assert_eq!(chosen(&[99, 98], true), (vec![1], true));
+    }
+}

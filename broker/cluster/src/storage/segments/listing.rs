@@ -1,0 +1,206 @@
+//! Snapshots and the segments that they need. IO.
+//!
+//! The content of a snapshot with links is `[state][listing as postcard][u64 bytes of the listing]`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use broker_core::cluster_state::StateSnapshot;
+use broker_core::stored::{Block, FileRange, Placement};
+use broker_process::sync::lock;
+use serde::{Deserialize, Serialize};
+
+use super::compaction::{Usage, choose};
+use super::table::Segment;
+use super::{DAMAGE_SEEN, Listed, SegmentDamaged, Segments};
+use crate::storage::{NewSnapshot, SnapshotContent, into_io, is_full};
+
+#[derive(Default, Serialize, Deserialize)]
+struct Listing {
+    /// The bytes that are needed of each.
+    segments: BTreeMap<u64, u64>,
+    /// Those that may still hold erased messages.
+    tainted: BTreeSet<u64>,
+    /// Segment and offset of each block, in the order that the links count in.
+    blocks: Vec<(u64, u64)>,
+}
+
+/// How far the store was when a state was copied.
+#[derive(Debug, Clone, Copy)]
+pub struct Moment {
+    spilled_bytes: u64,
+    erasures: u64,
+}
+
+impl Listing {
+    /// The listing and the state in front of it; `None` for a snapshot that contains its messages.
+    fn read(content: &FileRange) -> io::Result<Option<(Self, FileRange)>> {
+        if !StateSnapshot::is_linked(content)? {
+            return Ok(None);
+        }
+        let end = content.bytes().saturating_sub(8);
+        let bytes = u64::from_le_bytes(content.read(end, 8)?.try_into().unwrap_or_default());
+        let start = end.checked_sub(bytes).ok_or(io::ErrorKind::InvalidData)?;
+        let listing = postcard::from_bytes(&content.read(start, bytes as usize)?);
+        Ok(Some((listing.map_err(io::Error::other)?, content.front(start))))
+    }
+}
+
+impl Segments {
+    /// To be taken together with a copy of the state.
+    #[must_use]
+    pub fn moment(&self) -> Moment {
+        let spilled_bytes = self.stats.spilled_bytes.load(Relaxed);
+        Moment { spilled_bytes, erasures: self.erasures.load(Relaxed) }
+    }
+
+    /// Writes a snapshot, and makes all its messages durable. Only one may be under way.
+    pub fn write_snapshot(
+        &self,
+        state: &StateSnapshot,
+        moment: Moment,
+        mut file: Box<dyn NewSnapshot>,
+    ) -> io::Result<SnapshotContent> {
+        let blocks = state.write_local(&mut file)?;
+        let (sparse, has_more) = self.sparse(&blocks, moment);
+        // This also frees an earlier snapshot that messages are read from.
+        let is_outside = |block: &Block| {
+            block.placement().is_none() && (state.has_links() || !block.is_in_memory())
+        };
+        let moved = self.move_blocks(&blocks, is_outside);
+        let has_room = if state.has_links() { moved.map(|()| true) } else { had_room(moved) }?;
+        let is_sparse =
+            |block: &Block| block.placement().is_some_and(|at| sparse.contains(&at.segment));
+        let has_room = has_room && had_room(self.move_blocks(&blocks, is_sparse))?;
+        self.is_compacting.store(has_more && has_room && state.has_links(), Relaxed);
+        if state.has_links() {
+            let listing = postcard::to_stdvec(&self.list(&blocks)?).map_err(io::Error::other)?;
+            file.write_all(&listing)?;
+            file.write_all(&(listing.len() as u64).to_le_bytes())?;
+        }
+        self.complete(file.finish().map_err(into_io)?)
+    }
+
+    /// The segments to compact, and whether there are more. None of them takes further blocks.
+    fn sparse(&self, blocks: &[Arc<Block>], moment: Moment) -> (BTreeSet<u64>, bool) {
+        let mut table = lock(&self.table);
+        let mut alive = BTreeMap::<u64, u64>::new();
+        for block in blocks {
+            if let Some(Placement { segment, extent }) = block.placement() {
+                *alive.entry(segment).or_default() +=
+                    extent.end - extent.start - block.dead_bytes();
+            }
+        }
+        let is_erased = std::mem::replace(&mut table.erasures, moment.erasures) != moment.erasures;
+        let usage = table.rows.iter_mut().map(|(&id, row)| {
+            let alive = alive.get(&id).copied().unwrap_or(0);
+            row.is_tainted = (row.is_tainted || is_erased) && alive < row.bytes;
+            // The copy of the state knows nothing of what was written after it.
+            let known = row.begun_at.map_or(u64::MAX, |at| moment.spilled_bytes.saturating_sub(at));
+            Usage { id, bytes: row.bytes.min(known), alive, is_tainted: row.is_tainted }
+        });
+        let (sparse, has_more) = choose(usage.collect(), self.segment_bytes);
+        table.active.take_if(|active| sparse.contains(active));
+        (sparse, has_more)
+    }
+
+    fn move_blocks(
+        &self,
+        blocks: &[Arc<Block>],
+        is_meant: impl Fn(&Block) -> bool,
+    ) -> io::Result<()> {
+        for block in blocks {
+            let mut table = lock(&self.table);
+            if is_meant(block) {
+                table.take_block(block, self.segment_bytes)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn list(&self, blocks: &[Arc<Block>]) -> io::Result<Listing> {
+        let mut listing = Listing::default();
+        for block in blocks {
+            let Placement { segment, extent } = block.placement().ok_or(io::ErrorKind::NotFound)?;
+            let bytes = listing.segments.entry(segment).or_default();
+            *bytes = extent.end.max(*bytes);
+            listing.blocks.push((segment, extent.start));
+        }
+        let mut table = lock(&self.table);
+        listing.tainted.extend(listing.segments.keys().filter(|id| table.row(**id).is_tainted));
+        Ok(listing)
+    }
+
+    /// Gives a snapshot its segments, and syncs them. It fails if this node lacks a byte of them.
+    pub fn complete(&self, mut content: SnapshotContent) -> io::Result<SnapshotContent> {
+        let Some((listing, _)) = Listing::read(content.range())? else { return Ok(content) };
+        let mut listed = Vec::new();
+        for (id, bytes) in listing.segments {
+            let mut table = lock(&self.table);
+            let row = table.row(id);
+            if row.bytes < bytes {
+                return Err(io::Error::other(format!("segment {id:016x} has not arrived")));
+            }
+            row.is_tainted |= listing.tainted.contains(&id);
+            let range = FileRange::new(Arc::<Segment>::clone(&row.segment), 0, bytes);
+            listed.push(Listed { id, range });
+            table.sync(id)?;
+        }
+        content.segments = listed.into();
+        Ok(content)
+    }
+
+    /// As [`Self::complete`], for the snapshot that a starting node finds.
+    pub fn recover(&self, content: SnapshotContent) -> io::Result<SnapshotContent> {
+        let Some((listing, _)) = Listing::read(content.range())? else { return Ok(content) };
+        for (id, bytes) in listing.segments {
+            lock(&self.table).adopt(id, bytes).map_err(|error| as_damage(error, id, bytes))?;
+        }
+        let content = self.complete(content)?;
+        self.commit(&content)?;
+        if lock(&self.table).rows.contains_key(&DAMAGE_SEEN) {
+            content.segments.iter().try_for_each(Listed::check)?;
+        }
+        Ok(content)
+    }
+
+    /// The state of a complete snapshot. Its messages stay in their files.
+    pub fn read_state(&self, content: &SnapshotContent) -> io::Result<StateSnapshot> {
+        let Some((listing, state)) = Listing::read(content.range())? else {
+            return StateSnapshot::read(content.range()).map_err(io::Error::other);
+        };
+        let open = |&(id, offset): &(u64, u64)| {
+            let file = Arc::clone(&lock(&self.table).row(id).segment);
+            let bytes = listing.segments.get(&id).copied().unwrap_or(0);
+            Block::open(file, bytes, offset).map_err(|error| as_damage(error, id, offset))
+        };
+        let blocks: Vec<_> = listing.blocks.iter().map(open).collect::<io::Result<_>>()?;
+        StateSnapshot::read_linked(&state, &blocks).map_err(io::Error::other)
+    }
+
+    /// Puts a complete snapshot in the place of the one before.
+    pub fn commit(&self, content: &SnapshotContent) -> io::Result<()> {
+        // After a failure, a start may find either of them.
+        lock(&self.table).committed.extend_from_slice(&content.segments);
+        content.replace_earlier().map_err(io::Error::other)?;
+        let mut table = lock(&self.table);
+        table.committed = content.segments.to_vec();
+        table.rows.values_mut().for_each(|row| row.is_awaited = false);
+        Ok(())
+    }
+}
+
+/// For work that a full disk only puts off.
+fn had_room(result: io::Result<()>) -> io::Result<bool> {
+    result.map(|()| true).or_else(|error| if is_full(&error) { Ok(false) } else { Err(error) })
+}
+
+/// An error of the system, such as a lack of rights, says nothing about a file that exists.
+fn as_damage(error: io::Error, id: u64, offset: u64) -> io::Error {
+    match error.raw_os_error().is_none() || error.kind() == io::ErrorKind::NotFound {
+        true => io::Error::other(SegmentDamaged { id, offset }),
+        false => error,
+    }
+}

@@ -1,0 +1,164 @@
+//! The bodies of queued messages, in files that are only appended to. IO. See ADR 20.
+//!
+//! A message is written here at most once, and again only if most of its segment has gone. The log
+//! holds it until a snapshot does: that syncs the segments and lists them. A start cuts the files back
+//! to that list, and applies the log again.
+
+mod compaction;
+mod files;
+mod listing;
+mod spill;
+mod table;
+
+use std::io;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, Mutex};
+
+use broker_core::router::Message;
+use broker_core::stored::{
+    Cache, FileRange, MessageLost, MessageStore, StoredMessage, check_records,
+};
+use broker_process::sync::lock;
+use tokio::sync::watch;
+
+pub use files::SegmentFiles;
+pub use listing::Moment;
+pub use spill::{SpillStats, SpillStore};
+use table::Table;
+
+/// The identifier of an empty file that has the next start read all segments.
+const DAMAGE_SEEN: u64 = 0;
+
+/// The part of a segment that a snapshot needs. The file stays for as long as this does.
+#[derive(Debug, Clone)]
+pub struct Listed {
+    /// The same in the whole cluster: peers have the same bytes under it, or fewer.
+    pub id: u64,
+    /// Its bytes.
+    pub range: FileRange,
+}
+
+/// A segment is not what was written.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "segments/{} is missing, or damaged at byte {offset}: remove this broker from the cluster and \
+     start it with an empty data directory", files::file_name(*id)
+)]
+pub struct SegmentDamaged {
+    id: u64,
+    offset: u64,
+}
+
+impl Listed {
+    /// Reads all of it. Blocks.
+    ///
+    /// # Errors
+    /// [`SegmentDamaged`].
+    pub fn check(&self) -> io::Result<()> {
+        let damaged = |offset| io::Error::other(SegmentDamaged { id: self.id, offset });
+        check_records(&self.range).map_err(damaged)
+    }
+}
+
+/// A node's queued messages. Whatever returns an [`io::Result`] may block, and fails as the disk does.
+#[derive(Debug)]
+pub struct Segments {
+    cache: Cache,
+    files: Arc<dyn SegmentFiles>,
+    /// Held while the disk works, so the cluster thread never takes it.
+    table: Mutex<Table>,
+    segment_bytes: u64,
+    stats: Arc<SpillStats>,
+    erasures: AtomicU64,
+    is_compacting: AtomicBool,
+    lost: watch::Sender<Option<String>>,
+}
+
+impl Segments {
+    /// The store of these files. None counts until a snapshot lists it. A segment takes no more
+    /// from `segment_bytes` on. `random` keeps its identifiers apart from those of all other processes.
+    pub fn open(files: Arc<dyn SegmentFiles>, segment_bytes: u64, random: u64) -> io::Result<Self> {
+        let stats = Arc::<SpillStats>::default();
+        let mut table = Table::new(Arc::clone(&files), Arc::clone(&stats), random);
+        for id in files.list()? {
+            table.row(id);
+        }
+        let (cache, table) = (Cache::new(Arc::clone(&stats.cached_bytes)), Mutex::new(table));
+        let (erasures, is_compacting, lost) = Default::default();
+        Ok(Self { cache, files, table, segment_bytes, stats, erasures, is_compacting, lost })
+    }
+
+    /// What is kept where.
+    #[must_use]
+    pub const fn stats(&self) -> &Arc<SpillStats> {
+        &self.stats
+    }
+
+    /// Moves the oldest messages to disk until at most so many bytes are in memory.
+    pub fn spill(&self, cached_bytes_max: u64) -> io::Result<()> {
+        while self.stats.cached_bytes.load(Relaxed) > cached_bytes_max {
+            let mut table = lock(&self.table);
+            let Some(block) = self.cache.oldest() else { break };
+            table.take_block(&block, self.segment_bytes)?;
+        }
+        Ok(())
+    }
+
+    /// Removes the files that no message and no snapshot needs. The node's snapshot must be open.
+    pub fn sweep(&self) -> io::Result<()> {
+        while lock(&self.table).remove_unused()? {}
+        Ok(())
+    }
+
+    /// Takes bytes of a peer's segment, if they are the next ones. Says how many this node has.
+    pub fn receive(&self, id: u64, offset: u64, bytes: &[u8]) -> io::Result<u64> {
+        let mut table = lock(&self.table);
+        table.row(id).is_awaited = true;
+        if offset == table.row(id).bytes && !bytes.is_empty() {
+            table.append(id, bytes)?;
+        }
+        Ok(table.row(id).bytes)
+    }
+
+    /// The room that the next snapshot may need for segments.
+    #[must_use]
+    pub fn room_needed(&self) -> u64 {
+        let copied = compaction::budget(self.stats.disk_bytes.load(Relaxed), self.segment_bytes);
+        self.stats.cached_bytes.load(Relaxed) + copied
+    }
+
+    /// Whether the last snapshot left segments for the next one to compact.
+    #[must_use]
+    pub fn is_compacting(&self) -> bool {
+        self.is_compacting.load(Relaxed)
+    }
+
+    /// Waits until a message can't be read back, and says why. The broker must then stop. Cancel-safe.
+    pub async fn failure(&self) -> String {
+        let mut lost = self.lost.subscribe();
+        match lost.wait_for(Option::is_some).await {
+            Ok(reason) => reason.clone().unwrap_or_default(),
+            // The sender lives as long as this does.
+            Err(_) => std::future::pending().await,
+        }
+    }
+}
+
+impl MessageStore for Segments {
+    fn keep(&self, message: Arc<Message>) -> StoredMessage {
+        self.cache.keep(message)
+    }
+
+    fn lost(&self, lost: &MessageLost) {
+        if self.lost.borrow().is_none() {
+            // Without the file, the next process meets the damage when this one did.
+            let _ = self.files.write(DAMAGE_SEEN, 0, &[]);
+            self.lost.send_replace(Some(broker_process::telemetry::Chain(lost).to_string()));
+        }
+    }
+
+    fn erased(&self) {
+        self.erasures.fetch_add(1, Relaxed);
+    }
+}

@@ -1,0 +1,161 @@
+//! The segments that a node has, and the one that it appends to. IO, through [`SegmentFiles`].
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use broker_core::stored::{Block, ReadAt};
+
+use super::files::SegmentFiles;
+use super::{Listed, SpillStats};
+
+/// Bytes after which a file is synced: the log, which syncs too, is not to wait for many at once.
+const SYNC_BYTES: u64 = 8 << 20;
+
+/// A file of extents. It stays for as long as a block or a snapshot holds this.
+#[derive(Debug)]
+pub(super) struct Segment {
+    pub(super) id: u64,
+    files: Arc<dyn SegmentFiles>,
+}
+
+impl ReadAt for Segment {
+    fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
+        self.files.read(self.id, offset, buffer)
+    }
+
+    fn segment(&self) -> Option<u64> {
+        Some(self.id)
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Row {
+    pub(super) segment: Arc<Segment>,
+    /// The bytes that count. They never change, and whatever lies behind them is overwritten.
+    pub(super) bytes: u64,
+    synced: u64,
+    /// [`SpillStats::spilled_bytes`] when this process began it; `None` if another did.
+    pub(super) begun_at: Option<u64>,
+    /// It may hold erased messages.
+    pub(super) is_tainted: bool,
+    /// A peer's snapshot that is on its way needs it.
+    pub(super) is_awaited: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct Table {
+    pub(super) rows: BTreeMap<u64, Row>,
+    /// The segment that takes the next extent. Only the process that began one appends to it.
+    pub(super) active: Option<u64>,
+    /// What the snapshot on the disk lists.
+    pub(super) committed: Vec<Listed>,
+    /// The erasures that the rows show.
+    pub(super) erasures: u64,
+    last_id: u64,
+    has_sync_failed: bool,
+    files: Arc<dyn SegmentFiles>,
+    stats: Arc<SpillStats>,
+}
+
+impl Table {
+    pub(super) fn new(files: Arc<dyn SegmentFiles>, stats: Arc<SpillStats>, random: u64) -> Self {
+        let (rows, active, committed, erasures, has_sync_failed) = Default::default();
+        Self {
+            rows,
+            active,
+            committed,
+            erasures,
+            last_id: random / 2,
+            has_sync_failed,
+            files,
+            stats,
+        }
+    }
+
+    /// A segment's row. A new one is empty.
+    pub(super) fn row(&mut self, id: u64) -> &mut Row {
+        self.rows.entry(id).or_insert_with(|| {
+            self.stats.segments.fetch_add(1, Relaxed);
+            let segment = Arc::new(Segment { id, files: Arc::clone(&self.files) });
+            Row {
+                segment,
+                bytes: 0,
+                synced: 0,
+                begun_at: None,
+                is_tainted: false,
+                is_awaited: false,
+            }
+        })
+    }
+
+    /// Takes over what an earlier process made durable.
+    pub(super) fn adopt(&mut self, id: u64, bytes: u64) -> io::Result<()> {
+        self.files.cut(id, bytes)?;
+        let row = self.row(id);
+        (row.bytes, row.synced) = (bytes, bytes);
+        self.stats.disk_bytes.fetch_add(bytes, Relaxed);
+        Ok(())
+    }
+
+    /// Adds bytes to a segment, and says where.
+    pub(super) fn append(&mut self, id: u64, bytes: &[u8]) -> io::Result<u64> {
+        let Row { bytes: offset, synced, .. } = *self.row(id);
+        if offset - synced >= SYNC_BYTES {
+            self.sync(id)?;
+        }
+        self.files.write(id, offset, bytes)?;
+        self.row(id).bytes += bytes.len() as u64;
+        self.stats.disk_bytes.fetch_add(bytes.len() as u64, Relaxed);
+        Ok(offset)
+    }
+
+    /// Moves a block to the end of the active segment. After a failure it is where it was.
+    pub(super) fn take_block(&mut self, block: &Block, segment_bytes: u64) -> io::Result<()> {
+        if let Some(id) = self.active
+            && self.row(id).bytes >= segment_bytes
+        {
+            self.active = None;
+            self.sync(id)?;
+        }
+        let id = self.active.unwrap_or_else(|| {
+            self.last_id += 1;
+            self.row(self.last_id).begun_at = Some(self.stats.spilled_bytes.load(Relaxed));
+            self.last_id
+        });
+        self.active = Some(id);
+        let extent = block.extent()?;
+        let offset = self.append(id, extent.bytes())?;
+        self.stats.spilled_bytes.fetch_add(extent.bytes().len() as u64, Relaxed);
+        block.move_to(&extent, Arc::<Segment>::clone(&self.row(id).segment), offset);
+        Ok(())
+    }
+
+    /// Makes a segment durable. A failed fsync may have dropped its pages, so no later one counts.
+    pub(super) fn sync(&mut self, id: u64) -> io::Result<()> {
+        if self.has_sync_failed {
+            return Err(io::Error::other("an earlier fsync of a segment failed"));
+        }
+        let Row { bytes, synced, .. } = *self.row(id);
+        if synced < bytes {
+            let result = self.files.sync(id);
+            self.has_sync_failed = result.is_err();
+            result.map_err(io::Error::other)?;
+            self.row(id).synced = bytes;
+        }
+        Ok(())
+    }
+
+    /// Removes one segment that nobody holds; false if there is none.
+    pub(super) fn remove_unused(&mut self) -> io::Result<bool> {
+        let is_unused = |row: &&Row| !row.is_awaited && Arc::strong_count(&row.segment) == 1;
+        let Some(row) = self.rows.values().find(is_unused) else { return Ok(false) };
+        let (id, bytes) = (row.segment.id, row.bytes);
+        self.rows.remove(&id);
+        self.active.take_if(|active| *active == id);
+        self.stats.segments.fetch_sub(1, Relaxed);
+        self.stats.disk_bytes.fetch_sub(bytes, Relaxed);
+        self.files.remove(id).map(|()| true)
+    }
+}

@@ -1,0 +1,56 @@
+//! Finds the messages of a snapshot that is being read. None of them comes into memory. Pure.
+
+use std::sync::Arc;
+
+use super::block::{Bodies, InFile};
+use super::record::take_record;
+use super::slots::{BLOCK_BYTES, Slots};
+use super::{Block, Link, RangeReader, StoredMessage};
+
+/// The counterpart of [`super::Sink`].
+#[derive(Debug, Default)]
+pub(crate) struct Source<'a> {
+    /// `None` if the snapshot contains its messages.
+    listed: Option<&'a [Arc<Block>]>,
+    last_place: usize,
+    /// The block of the latest contained messages, and where it begins.
+    growing: Option<(Arc<Block>, u64)>,
+}
+
+impl<'a> Source<'a> {
+    /// For a snapshot that names its messages in these blocks.
+    pub(crate) fn linked(blocks: &'a [Arc<Block>]) -> Self {
+        Self { listed: Some(blocks), ..Self::default() }
+    }
+
+    pub(crate) const fn has_links(&self) -> bool {
+        self.listed.is_some()
+    }
+
+    /// `None` if there is no such message.
+    pub(crate) fn follow(&mut self, Link { step, number }: Link) -> Option<StoredMessage> {
+        self.last_place = self.last_place.checked_add_signed(step)?;
+        let block = self.listed?.get(self.last_place)?;
+        let slots = &mut block.content().slots;
+        slots.contains(number).then(|| {
+            slots.hold(slots.position(number));
+            StoredMessage::counted(Arc::clone(block), number)
+        })
+    }
+
+    /// The message that comes next; `None` for anything else.
+    pub(crate) fn take_message(&mut self, reader: &mut RangeReader<'_>) -> Option<StoredMessage> {
+        let (file, offset) = reader.place();
+        let head = take_record(reader)?;
+        self.growing.take_if(|(block, start)| {
+            offset - *start >= u64::from(BLOCK_BYTES) || !block.content().slots.has_room()
+        });
+        let (block, start) = self.growing.get_or_insert_with(|| {
+            let place = InFile { file: Arc::clone(file), offset, table_bytes: 0 };
+            (Block::new(Slots::default(), Bodies::File(place)), offset)
+        });
+        let slots = &mut block.content().slots;
+        slots.skip_to((offset - *start) as u32);
+        Some(StoredMessage::counted(Arc::clone(block), slots.push(head)))
+    }
+}

@@ -1,0 +1,286 @@
+//! The segment files by themselves: a crash and a full disk at every write, damage, and erasure.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use broker_cluster::SnapshotStorage;
+use broker_cluster::storage::{GroupId, Segments, SnapshotContent};
+use broker_core::cluster_state::{ClusterState, Command, CommandBatch, FEATURE_LEVEL_MAX};
+use broker_core::codec::packet::Publish;
+use broker_core::durable_sessions::{
+    AttachForm, BatchOrigin, MessageForm, Operation, SessionBatch, SessionRef,
+};
+use broker_core::router::Message;
+use broker_core::stored::{MessageLost, MessageStore};
+use broker_core::types::{Millis, NodeId, QoS};
+
+use crate::disk::{Disk, SimSnapshots};
+use crate::random::Random;
+use crate::segments::SimMessages;
+
+const ENTRIES: u64 = 40;
+const SESSION: SessionRef<'_> = SessionRef { client_id: "device", attachment: 1 };
+
+fn payload(seq: u64) -> String {
+    format!("<{seq:04}>").repeat(5)
+}
+
+/// Each entry queues five messages, and acknowledges four older ones. Level 7 begins at entry 8.
+fn entry(index: u64) -> CommandBatch {
+    let (mut operations, qos) = (Vec::new(), QoS::AtLeastOnce);
+    let mut add = |operation: Operation<'_>| assert!(operation.encode(&mut operations));
+    if index == 1 {
+        let (username, worker, clean_start, will, subscriptions) = Default::default();
+        let (client_id, expiry_seconds) = (SESSION.client_id, 60);
+        add(Operation::Attach(AttachForm {
+            client_id,
+            username,
+            worker,
+            clean_start,
+            expiry_seconds,
+            will,
+            subscriptions,
+        }));
+    }
+    for payload in (index * 5 - 4..=index * 5).map(payload) {
+        let (dup, retain, packet_id, properties) = Default::default();
+        let payload = payload.as_bytes();
+        let publish = Publish { dup, qos, retain, topic: "t", packet_id, properties, payload };
+        let message = Message::new(&publish, Millis::NEVER).unwrap();
+        let message = MessageForm::of(&message);
+        add(Operation::Deliver { session: SESSION, qos, retain, subscription_id: None, message });
+    }
+    if let Some(first) = index.checked_sub(13).map(|earlier| earlier * 5 + 1) {
+        add(Operation::Acknowledge { session: SESSION, seqs: (first..first + 4).collect() });
+    }
+    let origin = BatchOrigin { node: NodeId(1), start: 1, seq: index, settled: index };
+    let (limits, operations) = (Default::default(), operations.into());
+    let commands = [
+        Command::RaiseFeatureLevel { level: if index < 8 { 5 } else { FEATURE_LEVEL_MAX } },
+        Command::Sessions(SessionBatch { origin, now: Millis(1), limits, operations }),
+    ];
+    CommandBatch::new(Default::default(), &commands.map(|command| command.encode().unwrap()))
+}
+
+/// A process whose log is [`entry`].
+struct Node {
+    access: SimSnapshots,
+    segments: Arc<Segments>,
+    state: ClusterState,
+    applied: u64,
+}
+
+impl Node {
+    fn start(disk: &Disk) -> io::Result<Self> {
+        let access = disk.access();
+        let messages = SimMessages::open(&access, disk.random());
+        let segments = Arc::clone(messages.as_ref());
+        let (mut state, mut applied) = (ClusterState::new(1, Arc::new(messages)), 0);
+        if let Some(file) = access.read(GroupId::META).unwrap() {
+            state.install(segments.read_state(&segments.recover(file.content)?)?);
+            applied = file.meta[0].into();
+        }
+        segments.sweep()?;
+        Ok(Self { access, segments, state, applied })
+    }
+
+    fn apply(&mut self) {
+        self.applied += 1;
+        self.state.apply(self.applied, &entry(self.applied)).unwrap();
+    }
+
+    /// Entries go on while the snapshot is made.
+    fn snapshot(&mut self) -> io::Result<SnapshotContent> {
+        let (copy, moment) = (self.state.snapshot(), self.segments.moment());
+        let file = self.access.begin(GroupId::META, &[self.applied as u8]).unwrap();
+        if self.applied < ENTRIES {
+            self.apply();
+        }
+        let content = self.segments.write_snapshot(&copy, moment, file)?;
+        drop(copy);
+        self.segments.sweep()?;
+        self.segments.commit(&content)?;
+        self.segments.sweep().map(|()| content)
+    }
+
+    fn run_to(&mut self, last: u64) -> io::Result<()> {
+        while self.applied < last {
+            self.apply();
+            if self.applied.is_multiple_of(5) {
+                self.snapshot()?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes the last snapshot of a peer, and counts the bytes of segments that came.
+    fn join(&mut self, peer: &SnapshotContent, came: &mut u64) -> io::Result<()> {
+        for listed in peer.segments.iter() {
+            let mut offset = self.segments.receive(listed.id, 0, &[])?;
+            while offset < listed.range.bytes() {
+                let part = listed.range.read(offset, 700)?;
+                offset = self.segments.receive(listed.id, offset, &part)?;
+                *came += part.len() as u64;
+            }
+            self.segments.sweep()?;
+        }
+        let mut file = self.access.begin(GroupId::META, &[ENTRIES as u8]).unwrap();
+        file.write_all(&peer.range().read(0, usize::MAX)?)?;
+        let content = self.segments.complete(file.finish().unwrap())?;
+        let state = self.segments.read_state(&content)?;
+        self.segments.commit(&content)?;
+        self.state.install(state);
+        self.applied = ENTRIES;
+        self.segments.sweep()
+    }
+
+    fn queue(&self) -> Result<Vec<String>, MessageLost> {
+        let mut waiting = Vec::new();
+        self.state.sessions().read(SESSION.client_id, 1, 0, usize::MAX, &mut waiting).unwrap();
+        let text = |it: Arc<Message>| String::from_utf8_lossy(it.publish().unwrap().payload).into();
+        waiting.into_iter().map(|one| one.message.unwrap().load().map(text)).collect()
+    }
+
+    fn assert_whole(&self) {
+        let waits = |seq: &u64| seq.is_multiple_of(5) || *seq > (ENTRIES - 12) * 5;
+        assert_eq!(
+            self.queue().unwrap(),
+            Vec::from_iter((1..=ENTRIES * 5).filter(waits).map(payload))
+        );
+    }
+}
+
+fn disk(seed: u64) -> Disk {
+    Disk::new(Random::new(seed, "disk"))
+}
+
+fn finished(disk: &Disk) -> Node {
+    let mut node = Node::start(disk).unwrap();
+    node.run_to(ENTRIES).unwrap();
+    node.assert_whole();
+    node
+}
+
+/// Ends `work` at its first write, then at its second, and so on. Gives the number of writes.
+fn crash_at_every_write(work: impl Fn(&Disk) -> io::Result<()>) -> u64 {
+    let is_undisturbed = |writes: &u64| {
+        let disk = disk(*writes);
+        disk.allow_writes(*writes);
+        let is_done = work(&disk).is_ok();
+        for _ in 0..2 {
+            disk.crash();
+            finished(&disk);
+        }
+        is_done
+    };
+    (0..1_000).find(is_undisturbed).unwrap()
+}
+
+#[test]
+fn no_message_is_lost_by_a_crash_at_any_write_of_an_upgrade_a_spill_a_snapshot_or_a_compaction() {
+    let writes = crash_at_every_write(|disk| {
+        [5, 22, ENTRIES].into_iter().try_for_each(|last| Node::start(disk)?.run_to(last))
+    });
+    assert!(writes > 50, "{writes}");
+}
+
+#[test]
+fn no_message_is_lost_by_a_crash_at_any_write_of_a_join() {
+    let peer = finished(&disk(9_999)).snapshot().unwrap();
+    let writes = crash_at_every_write(|disk| {
+        let mut node = Node::start(disk)?;
+        node.run_to(10)?;
+        node.join(&peer, &mut 0).map(|()| node.assert_whole())
+    });
+    assert!(writes > 20, "{writes}");
+}
+
+#[test]
+fn a_join_goes_on_where_it_stopped_and_fetches_no_byte_twice() {
+    let (peer, disk) = (finished(&disk(1)).snapshot().unwrap(), disk(2));
+    let (mut node, mut came) = (Node::start(&disk).unwrap(), 0);
+    assert!(node.segments.complete(peer.clone()).is_err(), "segments are missing");
+    for writes in [2, 3, u64::MAX, u64::MAX] {
+        disk.allow_writes(writes);
+        assert_eq!(node.join(&peer, &mut came).is_ok(), writes == u64::MAX);
+    }
+    node.assert_whole();
+    assert_eq!(came, peer.segments.iter().map(|listed| listed.range.bytes()).sum::<u64>());
+}
+
+#[test]
+fn a_full_disk_at_any_write_loses_nothing_and_only_a_failed_sync_is_final() {
+    let mut finals = 0;
+    for writes in 0..50 {
+        let disk = disk(writes);
+        let mut node = Node::start(&disk).unwrap();
+        disk.allow_writes(writes);
+        node.run_to(ENTRIES).unwrap_err();
+        disk.allow_writes(u64::MAX);
+        match node.run_to(ENTRIES) {
+            Ok(()) => node.assert_whole(),
+            Err(error) => {
+                assert_eq!(error.to_string(), "an earlier fsync of a segment failed");
+                finals += 1;
+            }
+        }
+        disk.crash();
+        finished(&disk);
+    }
+    assert!((1..25).contains(&finals), "{finals}");
+}
+
+/// How often the segments have this text.
+fn copies(disk: &Disk, text: &str) -> usize {
+    let count = |bytes: &[u8]| String::from_utf8_lossy(bytes).matches(text).count();
+    disk.files(|files| files.values().map(|file| count(&file.bytes)).sum())
+}
+
+#[test]
+fn segments_are_half_alive_and_a_queue_that_stands_still_is_not_written_again() {
+    let disk = disk(1);
+    let mut node = finished(&disk);
+    assert!(copies(&disk, "<") / 5 < 2 * node.queue().unwrap().len());
+    let written = |node: &Node| node.segments.stats().spilled_bytes.load(Ordering::Relaxed);
+    let (before, snapshot) = (written(&node), node.snapshot().unwrap());
+    assert_eq!(written(&node), before);
+    assert!(
+        !String::from_utf8_lossy(&snapshot.range().read(0, usize::MAX).unwrap()).contains("<0200>")
+    );
+}
+
+#[test]
+fn after_an_erasure_the_segments_keep_only_what_waits() {
+    let disk = disk(1);
+    let mut node = finished(&disk);
+    let waiting = node.queue().unwrap().len();
+    assert!(copies(&disk, "<") / 5 > waiting);
+    node.segments.erased();
+    for _ in 0..4 {
+        node.snapshot().unwrap();
+        node = Node::start(&disk).unwrap();
+    }
+    assert_eq!(copies(&disk, "<") / 5, waiting);
+    node.assert_whole();
+}
+
+#[test]
+fn a_damaged_or_missing_segment_delivers_nothing_wrong_and_is_named_at_the_start() {
+    let disk = disk(1);
+    let node = finished(&disk);
+    let id = disk.files(|files| {
+        let (id, file) = files.iter_mut().next_back().unwrap();
+        *file.bytes.last_mut().unwrap() ^= 1;
+        *id
+    });
+    node.segments.lost(&node.queue().unwrap_err());
+    for _ in 0..2 {
+        let refusal = Node::start(&disk).map(drop).unwrap_err().to_string();
+        assert!(
+            refusal.contains(&format!("{id:016x}.segment is missing, or damaged")),
+            "{refusal}"
+        );
+        disk.files(|files| files.retain(|other, _| ![0, id].contains(other)));
+    }
+}
