@@ -105,7 +105,7 @@ struct HubTask<E: Environment> {
     making_up: Option<oneshot::Sender<()>>,
     /// What the workers were told last: clients that each moves away a second, and where to.
     told: (u32, Option<Arc<str>>),
-    /// Changes of filters since the task last let others run for their sake.
+    /// Changes of filters and claims since the task last let others run for their sake.
     filters_taken: usize,
 }
 
@@ -130,7 +130,11 @@ impl<E: Environment> HubTask<E> {
             // What is always there to be taken comes last, so that it holds nothing else up.
             tokio::select! {
                 biased;
-                () = sleep_until::<E>(self.clock, due) => lock(&self.core).handle_timeout(),
+                () = sleep_until::<E>(self.clock, due) => {
+                    lock(&self.core).handle_timeout();
+                    // The next slice may be due already.
+                    tokio::task::yield_now().await;
+                }
                 () = wake.notified() => {}
                 () = events.wait() => sessions::tell_workers(&self.core, events.take()),
                 Ok(()) = leadership.changed() => self.look(),
@@ -157,7 +161,7 @@ impl<E: Environment> HubTask<E> {
         }
     }
 
-    /// Lets the thread's other tasks run after each slice of changed filters.
+    /// Lets the thread's other tasks run after each slice of changed filters and claims.
     async fn take_in_slices(&mut self, batch: &mut Vec<ToHub>) {
         while let Some(count) = fill_slice(&mut self.filters_taken, batch) {
             self.take_in(batch.drain(..count));
@@ -296,12 +300,14 @@ impl<E: Environment> HubTask<E> {
     }
 }
 
-/// Adds the batch's changes of filters to `taken`. If they fill a slice, gives the number of messages that
-/// do, and begins the next slice.
+/// Adds the batch's changes of filters and claims to `taken`. If they fill a slice, gives the number of
+/// messages that do, and begins the next slice.
 pub(super) fn fill_slice(taken: &mut usize, batch: &[ToHub]) -> Option<usize> {
     let last = batch.iter().position(|message| {
-        if let ToHub::Interest { changes, .. } = message {
-            *taken += changes.len();
+        match message {
+            ToHub::Interest { changes, .. } => *taken += changes.len(),
+            ToHub::Claim { .. } | ToHub::Withdraw { .. } | ToHub::Release { .. } => *taken += 1,
+            _ => {}
         }
         *taken >= SLICE_FILTERS_MAX
     })?;

@@ -1,11 +1,13 @@
 //! The arbiter: the leader's memory of who may hold which Client Identifier. Pure.
 
-use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::Claim;
+use super::holders::{Cut, Holder, Holders, RetiredClaims, enter};
 use super::message::{Denial, FromArbiter, Holding, RequestId, ToArbiter};
-use super::{RECOVERY_MILLIS_MAX, RECOVERY_REQUESTS_MAX, SETTLE_MILLIS_MAX};
+use super::{
+    RECOVERY_MILLIS_MAX, RECOVERY_REQUESTS_MAX, SETTLE_MILLIS_MAX, STEP_CLAIMS_MAX, skip_over,
+};
 use crate::types::{ClientId, Millis, NodeId};
 
 /// Numbers for the grants of one process: one that grants ten thousand a second has enough for days.
@@ -16,14 +18,18 @@ const GRANTS_OF_PROCESS: u64 = 1 << 32;
 pub struct Arbiter {
     term: u64,
     last_seq: u64,
-    records: BTreeMap<ClientId, ClaimRecord>,
-    /// Nodes that have reported to this term and have stayed linked since.
+    holders: Holders,
+    /// Rises with each report that begins.
+    round: u32,
+    /// Nodes that have begun a report to this term and have stayed linked since.
     reported: BTreeSet<NodeId>,
-    /// Nodes that have begun a report in this term: a later one is compared with what they said.
+    /// Nodes that have begun a report in this term: a later one outdates what they said.
     has_spoken: BTreeSet<NodeId>,
-    /// Reports that are under way: what they have named so far, where that is to be compared.
-    reporting: BTreeMap<NodeId, Option<BTreeSet<ClientId>>>,
+    /// Reports that are under way. A node's first one has nothing to outdate.
+    reporting: BTreeMap<NodeId, Option<Cut>>,
     recovery: Option<Recovery>,
+    /// Requests that came during the recovery, or behind such ones.
+    waiting: VecDeque<(NodeId, RequestId, ClientId)>,
     /// Identifiers whose newest grant is not settled: the next one waits.
     contended: BTreeMap<ClientId, Contended>,
     /// When a grant is no longer waited for, in order; one that has settled is skipped.
@@ -42,22 +48,6 @@ struct Contended {
 struct Recovery {
     expected: BTreeSet<NodeId>,
     deadline: Millis,
-    waiting: VecDeque<(NodeId, RequestId, ClientId)>,
-}
-
-/// Who may hold one identifier, in order of the claims. Mostly one node, so the first is inline.
-#[derive(Debug)]
-struct ClaimRecord {
-    newest: ClaimHolder,
-    older: Vec<ClaimHolder>,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct ClaimHolder {
-    node: NodeId,
-    claim: Claim,
-    request: RequestId,
-    settled: bool,
 }
 
 impl Arbiter {
@@ -71,11 +61,13 @@ impl Arbiter {
         Self {
             term,
             last_seq: 0,
-            records: BTreeMap::new(),
+            holders: Holders::default(),
+            round: 0,
             reported: BTreeSet::new(),
             has_spoken: BTreeSet::new(),
             reporting: BTreeMap::new(),
-            recovery: Some(Recovery { expected, deadline, waiting: VecDeque::new() }),
+            recovery: Some(Recovery { expected, deadline }),
+            waiting: VecDeque::new(),
             contended: BTreeMap::new(),
             settle_deadlines: VecDeque::new(),
             output,
@@ -111,13 +103,13 @@ impl Arbiter {
     /// Identifiers it knows a holder of.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.records.len()
+        self.holders.len()
     }
 
     /// Whether nobody holds anything.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.records.is_empty()
+        self.len() == 0
     }
 
     /// Takes what is to be sent, in order.
@@ -130,7 +122,10 @@ impl Arbiter {
         match message {
             ToArbiter::Report { term, first, last, requests_below, held } => {
                 if term == self.term {
-                    self.report(now, node, first, last.then_some(requests_below), held);
+                    if first {
+                        self.begin_report(node, requests_below);
+                    }
+                    self.enter_part(now, node, last, held);
                 }
             }
             ToArbiter::Request { term, request, client_id } => {
@@ -163,15 +158,16 @@ impl Arbiter {
         self.reporting.remove(&node);
         if let Some(recovery) = &mut self.recovery {
             recovery.expected.remove(&node);
-            recovery.waiting.retain(|(waiting, ..)| *waiting != node);
         }
+        self.waiting.retain(|(waiting, ..)| *waiting != node);
         self.end_recovery_when_complete(now);
     }
 
     /// `node` has left the cluster for good: what it held is forgotten.
     pub fn node_removed(&mut self, now: Millis, node: NodeId) {
         self.node_down(now, node);
-        self.records.retain(|_, record| record.retain(|holder| holder.node != node));
+        let cut = self.cut(RequestId(u64::MAX));
+        self.holders.outdate(node, cut);
     }
 
     /// When [`Self::handle_timeout`] wants to be called; ask again after every call.
@@ -187,46 +183,58 @@ impl Arbiter {
         if self.recovery.as_ref().is_some_and(|recovery| recovery.deadline <= now) {
             self.end_recovery(now);
         }
-        while let Some((_, client_id, claim)) =
-            self.settle_deadlines.pop_front_if(|(due, ..)| *due <= now)
-        {
+        for _ in 0..STEP_CLAIMS_MAX {
+            let due = self.settle_deadlines.pop_front_if(|(due, ..)| *due <= now);
+            let Some((_, client_id, claim)) = due else { break };
             self.grant_next(now, &client_id, claim);
         }
     }
 
-    fn report(
-        &mut self,
-        now: Millis,
-        node: NodeId,
-        first: bool,
-        ended_below: Option<RequestId>,
-        held: Vec<Holding>,
-    ) {
-        if first {
-            // The first report, of each node after each election, has nothing to compare with: a
-            // look at every record would hold the new leader up.
-            let is_compared = !self.has_spoken.insert(node);
-            self.reporting.insert(node, is_compared.then(BTreeSet::new));
-        }
+    /// Whether [`Self::step`] has work.
+    #[must_use]
+    pub fn has_steps(&self) -> bool {
+        self.holders.is_sweeping() || self.recovery.is_none() && !self.waiting.is_empty()
+    }
+
+    /// Grants a slice of the requests that have waited, and sweeps out a slice of outdated claims.
+    pub fn step(&mut self, now: Millis) {
+        self.grant_waiting(now);
+        self.holders.sweep();
+    }
+
+    /// This node leads no longer.
+    #[must_use]
+    pub fn retire(self) -> RetiredClaims {
+        self.holders.retire()
+    }
+
+    fn cut(&mut self, requests_below: RequestId) -> Cut {
+        self.round = self.round.saturating_add(1);
+        Cut { round: self.round, requests_below }
+    }
+
+    fn begin_report(&mut self, node: NodeId, requests_below: RequestId) {
+        let cut = (!self.has_spoken.insert(node)).then(|| self.cut(requests_below));
+        self.reporting.insert(node, cut);
+        self.reported.insert(node);
+    }
+
+    fn enter_part(&mut self, now: Millis, node: NodeId, last: bool, held: Vec<Holding>) {
         // A later part of a report whose beginning was lost with its link says nothing on what
         // is gone, but what it names is held nevertheless.
         for holding in held {
-            if let Some(Some(named)) = self.reporting.get_mut(&node) {
-                named.insert(holding.client_id.clone());
-            }
             self.hold(now, node, holding);
         }
-        let Some(requests_below) = ended_below else { return };
-        let Some(named) = self.reporting.remove(&node) else { return };
-        if let Some(named) = named {
-            self.records.retain(|client_id, record| {
-                named.contains(client_id)
-                    || record
-                        .retain(|holder| holder.node != node || holder.request >= requests_below)
-            });
+        if !last {
+            self.output.push((node, FromArbiter::Entered { term: self.term }));
+        } else if let Some(Some(cut)) = self.reporting.remove(&node) {
+            self.holders.outdate(node, cut);
         }
-        self.reported.insert(node);
         self.end_recovery_when_complete(now);
+    }
+
+    const fn holder(&self, node: NodeId, claim: Claim, settled: bool) -> Holder {
+        Holder { node, claim, request: RequestId(0), round: self.round, settled }
     }
 
     /// Takes one reported holding in; where a newer one is live, the reporter is told.
@@ -235,30 +243,20 @@ impl Arbiter {
         if !settled {
             self.await_settled(now, &client_id, claim);
         }
-        let holder = ClaimHolder { node, claim, request: RequestId::default(), settled };
-        let record = match self.records.entry(client_id.clone()) {
-            Entry::Vacant(vacant) => {
-                vacant.insert(ClaimRecord { newest: holder, older: Vec::new() });
-                return;
-            }
-            Entry::Occupied(occupied) => occupied.into_mut(),
-        };
-        record.insert(holder);
-        revoke_below_live(record, &client_id, &mut self.output);
+        let holder = self.holder(node, claim, settled);
+        let holders = self.holders.change(&client_id, |holders| enter(holders, holder));
+        revoke_below_live(holders, &client_id, &mut self.output);
     }
 
     fn request(&mut self, now: Millis, node: NodeId, request: RequestId, client_id: ClientId) {
         let denial = if !self.reported.contains(&node) {
             Denial::NotReported
-        } else if let Some(recovery) = &mut self.recovery {
-            if recovery.waiting.len() < RECOVERY_REQUESTS_MAX {
-                recovery.waiting.push_back((node, request, client_id));
-                return;
-            }
-            Denial::Overloaded
+        } else if self.recovery.is_none() && self.waiting.is_empty() {
+            return self.grant_in_turn(now, node, request, client_id);
+        } else if self.waiting.len() < RECOVERY_REQUESTS_MAX {
+            return self.waiting.push_back((node, request, client_id));
         } else {
-            self.grant_in_turn(now, node, request, client_id);
-            return;
+            Denial::Overloaded
         };
         let denied = FromArbiter::Denied { term: self.term, request, client_id, denial };
         self.output.push((node, denied));
@@ -281,6 +279,9 @@ impl Arbiter {
             return;
         }
         let Some(contended) = self.contended.remove(client_id) else { return };
+        skip_over(&mut self.settle_deadlines, |(_, client_id, claim)| {
+            self.contended.get(client_id).is_none_or(|contended| contended.claim != *claim)
+        });
         for (node, request) in contended.waiting {
             self.grant_in_turn(now, node, request, client_id.clone());
         }
@@ -294,53 +295,38 @@ impl Arbiter {
             .or_insert_with(|| Contended { claim, waiting: VecDeque::new() });
         contended.claim = contended.claim.max(claim);
         let claim = contended.claim;
-        let is_over = |(_, client_id, claim): &mut (Millis, ClientId, Claim)| {
-            self.contended.get(client_id).is_none_or(|contended| contended.claim != *claim)
-        };
-        // Most have settled within milliseconds: next to none are kept.
-        while self.settle_deadlines.pop_front_if(is_over).is_some() {}
         self.settle_deadlines.push_back((now.plus(SETTLE_MILLIS_MAX), client_id.clone(), claim));
     }
 
     fn grant(&mut self, now: Millis, node: NodeId, request: RequestId, client_id: ClientId) {
         self.last_seq += 1;
         let claim = Claim { term: self.term, seq: self.last_seq };
-        let holder = ClaimHolder { node, claim, request, settled: false };
-        let mut previous = Vec::new();
-        match self.records.entry(client_id.clone()) {
-            Entry::Vacant(vacant) => {
-                vacant.insert(ClaimRecord { newest: holder, older: Vec::new() });
-            }
-            Entry::Occupied(mut occupied) => {
-                let record = occupied.get_mut();
-                previous.extend(record.iter().map(|holder| holder.node));
-                previous.sort_unstable();
-                previous.dedup();
-                record.insert(holder);
-            }
-        }
+        let holder = Holder { request, ..self.holder(node, claim, false) };
+        // A node may hold what it has not reported yet, so it is asked to let go in any case.
+        let mut previous: Vec<NodeId> = self.reporting.keys().copied().collect();
+        self.holders.change(&client_id, |holders| {
+            previous.extend(holders.iter().map(|holder| holder.node));
+            enter(holders, holder);
+        });
+        previous.sort_unstable();
+        previous.dedup();
         self.await_settled(now, &client_id, claim);
         self.output.push((node, FromArbiter::Granted { request, client_id, claim, previous }));
     }
 
     fn release(&mut self, node: NodeId, client_id: &ClientId, claim: Claim) {
-        if let Some(record) = self.records.get_mut(client_id)
-            && !record.retain(|holder| holder.node != node || holder.claim != claim)
-        {
-            self.records.remove(client_id);
-        }
+        let stays = |holder: &Holder| holder.node != node || holder.claim != claim;
+        self.holders.change(client_id, |holders| holders.retain(stays));
     }
 
     fn settled(&mut self, node: NodeId, client_id: &ClientId, claim: Claim, cleared: &[NodeId]) {
-        let holder = ClaimHolder { node, claim, request: RequestId::default(), settled: true };
-        // Unknown to a new arbiter when it comes before the node's report.
-        let record = self
-            .records
-            .entry(client_id.clone())
-            .or_insert_with(|| ClaimRecord { newest: holder, older: Vec::new() });
-        record.insert(holder);
-        record.retain(|holder| holder.claim >= claim || !cleared.contains(&holder.node));
-        revoke_below_live(record, client_id, &mut self.output);
+        let holder = self.holder(node, claim, true);
+        let holders = self.holders.change(client_id, |holders| {
+            // Unknown to a new arbiter when it comes before the node's report.
+            enter(holders, holder);
+            holders.retain(|holder| holder.claim >= claim || !cleared.contains(&holder.node));
+        });
+        revoke_below_live(holders, client_id, &mut self.output);
     }
 
     fn end_recovery_when_complete(&mut self, now: Millis) {
@@ -351,8 +337,14 @@ impl Arbiter {
     }
 
     fn end_recovery(&mut self, now: Millis) {
-        let Some(recovery) = self.recovery.take() else { return };
-        for (node, request, client_id) in recovery.waiting {
+        self.recovery = None;
+        self.grant_waiting(now);
+    }
+
+    fn grant_waiting(&mut self, now: Millis) {
+        for _ in 0..STEP_CLAIMS_MAX {
+            let next = self.waiting.pop_front_if(|_| self.recovery.is_none());
+            let Some((node, request, client_id)) = next else { break };
             self.grant_in_turn(now, node, request, client_id);
         }
     }
@@ -360,48 +352,13 @@ impl Arbiter {
 
 /// Tells every holder below the newest live one to let go.
 fn revoke_below_live(
-    record: &ClaimRecord,
+    holders: &[Holder],
     client_id: &ClientId,
     output: &mut Vec<(NodeId, FromArbiter)>,
 ) {
-    let live = record.iter().filter(|holder| holder.settled).map(|holder| holder.claim).max();
+    let live = holders.iter().filter(|holder| holder.settled).map(|holder| holder.claim).max();
     let Some(claim) = live else { return };
-    for holder in record.iter().filter(|holder| holder.claim < claim) {
+    for holder in holders.iter().filter(|holder| holder.claim < claim) {
         output.push((holder.node, FromArbiter::Revoke { client_id: client_id.clone(), claim }));
-    }
-}
-
-impl ClaimRecord {
-    fn iter(&self) -> impl Iterator<Item = &ClaimHolder> {
-        self.older.iter().chain([&self.newest])
-    }
-
-    fn insert(&mut self, mut holder: ClaimHolder) {
-        let same =
-            |known: &&mut ClaimHolder| known.node == holder.node && known.claim == holder.claim;
-        if let Some(known) = self.older.iter_mut().chain([&mut self.newest]).find(same) {
-            known.settled |= holder.settled;
-            return;
-        }
-        if holder.claim > self.newest.claim {
-            std::mem::swap(&mut self.newest, &mut holder);
-        }
-        self.older.push(holder);
-        self.older.sort_unstable_by_key(|older| older.claim);
-    }
-
-    /// Keeps the holders that `keep` says; false when none is left (and the record is of no use).
-    fn retain(&mut self, keep: impl Fn(&ClaimHolder) -> bool) -> bool {
-        self.older.retain(&keep);
-        if keep(&self.newest) {
-            return true;
-        }
-        match self.older.pop() {
-            Some(newest) => {
-                self.newest = newest;
-                true
-            }
-            None => false,
-        }
     }
 }

@@ -102,6 +102,12 @@ pub enum FromArbiter {
         /// The newer claim.
         claim: Claim,
     },
+    /// A part of the report is entered: send the next. Only for nodes that know
+    /// [`Feature::PacedReports`](crate::cluster_state::Feature::PacedReports).
+    Entered {
+        /// The arbiter's term.
+        term: u64,
+    },
 }
 
 /// Why a request is not granted.

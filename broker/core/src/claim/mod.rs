@@ -19,10 +19,12 @@
 //! does: what one node sends to another must arrive in order, as it does on a peer link.
 //!
 //! A new leader knows nothing. It asks the nodes for what they hold and grants nothing until all
-//! live ones have reported or [`RECOVERY_MILLIS_MAX`] has passed. A node that has reported to a
-//! term accepts no grant of an earlier one.
+//! live ones have begun their reports or [`RECOVERY_MILLIS_MAX`] has passed. A node that has begun
+//! to report to a term accepts no grant of an earlier one. Until its report is complete, it counts
+//! as a possible holder of every identifier.
 
 mod arbiter;
+mod holders;
 mod message;
 mod node;
 mod taking;
@@ -33,9 +35,12 @@ mod arbiter_test;
 mod node_test;
 #[cfg(test)]
 mod property_test;
+#[cfg(test)]
+mod slices_test;
 
 pub use crate::types::Claim;
 pub use arbiter::Arbiter;
+pub use holders::RetiredClaims;
 pub use message::{Denial, FromArbiter, Holding, RequestId, ToArbiter, ToPeer};
 pub use node::{ClaimAnswer, ConnectionPlace, NodeAction, NodeClaims, Ticket, WorkerIndex};
 
@@ -60,3 +65,16 @@ pub const RECOVERY_REQUESTS_MAX: usize = 100_000;
 
 /// Most identifiers in one part of a report, so that a part stays far below a frame's limit.
 pub const REPORT_PART_MAX: usize = 1_000;
+
+/// Most identifiers that one step of any other work touches.
+pub const STEP_CLAIMS_MAX: usize = 1_000;
+
+/// Drops a few deadlines at the front that nothing waits for any more. Most waits end within
+/// milliseconds, so next to none are kept.
+fn skip_over<T>(deadlines: &mut std::collections::VecDeque<T>, is_over: impl Fn(&T) -> bool) {
+    for _ in 0..4 {
+        if deadlines.pop_front_if(|first| is_over(first)).is_none() {
+            break;
+        }
+    }
+}

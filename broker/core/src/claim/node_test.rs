@@ -257,6 +257,7 @@ fn long_reports_come_in_parts() {
     }
     claims.take_actions();
     claims.handle_arbiter(Millis(0), LEADER, FromArbiter::AskReport { term: TERM });
+    claims.step(false);
     let part = |action: NodeAction<u32>| match action {
         NodeAction::ToArbiter { message: ToArbiter::Report { first, last, held, .. }, .. } => {
             (first, last, held.len())

@@ -32,13 +32,13 @@ impl<S> Taking<S> {
         }
     }
 
-    /// Goes on without `node`'s answer; what it holds is left to a later revocation.
-    pub(super) fn give_up(&mut self, node: NodeId) {
-        self.unanswered.retain(|awaited| *awaited != node);
+    /// Goes on without the answers of these nodes; what they hold is left to a later revocation.
+    pub(super) fn give_up(&mut self, is_gone: impl Fn(NodeId) -> bool) {
+        self.unanswered.retain(|awaited| !is_gone(*awaited));
     }
 
     /// Whether `node` has still to answer.
-    pub(super) fn is_awaited(&self, node: NodeId) -> bool {
+    fn is_awaited(&self, node: NodeId) -> bool {
         self.unanswered.contains(&node)
     }
 

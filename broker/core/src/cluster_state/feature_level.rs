@@ -47,6 +47,9 @@ pub enum Feature {
     Bans,
     /// A will or a delayed message on a topic of a schema waits in the state for a broker's verdict.
     Verdicts,
+    /// The leader answers each part of a broker's report of its clients. The two agree on it by the
+    /// levels that they know.
+    PacedReports,
     /// A session's queue may be longer than the number of Packet Identifiers.
     LongQueues,
     /// Snapshots leave queued messages in segment files, and peers send each other those files.
@@ -70,7 +73,8 @@ impl Feature {
             Self::OwnedRecords | Self::OutsideIdentities => 4,
             Self::Feeds => 5,
             Self::Bans | Self::SingleRemovals | Self::RetainedAuthors | Self::Verdicts => 6,
-            Self::LongQueues
+            Self::PacedReports
+            | Self::LongQueues
             | Self::Segments
             | Self::Broadcasts
             | Self::Sweeps

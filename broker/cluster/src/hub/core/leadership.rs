@@ -1,6 +1,6 @@
 //! Who leads, and what the leader's arbiter is asked.
 
-use broker_core::claim::{Arbiter, RECOVERY_REQUESTS_MAX, ToArbiter};
+use broker_core::claim::{Arbiter, RECOVERY_REQUESTS_MAX, STEP_CLAIMS_MAX, ToArbiter};
 use broker_core::types::{Millis, NodeId};
 
 use super::Core;
@@ -18,13 +18,14 @@ impl<E: Environment> Core<E> {
         self.is_quorum_fresh = is_quorum_fresh;
         let term = leadership.term;
         self.last_grant = self.arbiter.as_ref().map_or(self.last_grant, Arbiter::last_seq);
-        if leadership.leader != Some(self.this) {
-            self.arbiter = None;
+        let leads = leadership.leader == Some(self.this);
+        if let Some(former) = self.arbiter.take_if(|arbiter| !leads || arbiter.term() != term) {
+            self.retired.push(former.retire());
             self.waiting_requests.clear();
-        } else if self.arbiter.as_ref().is_none_or(|arbiter| arbiter.term() != term) {
+        }
+        if leads && self.arbiter.is_none() {
             let live = self.linked.iter().copied().chain([self.this]);
             self.arbiter = Some(Arbiter::new(now, term, live).behind(self.last_grant));
-            self.waiting_requests.clear();
         }
         self.take_waiting_requests(now);
         self.leader_changed(now);
@@ -45,7 +46,8 @@ impl<E: Environment> Core<E> {
     /// does not know yet that it is followed, and nobody asks it a second time: so requests wait.
     pub(super) fn handle_to_arbiter(&mut self, now: Millis, from: NodeId, message: ToArbiter) {
         let Some(arbiter) = &mut self.arbiter else { return };
-        if self.is_quorum_fresh || !matches!(message, ToArbiter::Request { .. }) {
+        let is_next = self.is_quorum_fresh && self.waiting_requests.is_empty();
+        if is_next || !matches!(message, ToArbiter::Request { .. }) {
             arbiter.handle(now, from, message);
         } else if self.waiting_requests.len() < RECOVERY_REQUESTS_MAX {
             self.waiting_requests.push_back((from, message));
@@ -54,12 +56,13 @@ impl<E: Environment> Core<E> {
 
     /// What was asked while no quorum was known to follow. A request that has been given up since is
     /// granted to nobody: the node that asked releases it.
-    fn take_waiting_requests(&mut self, now: Millis) {
+    pub(super) fn take_waiting_requests(&mut self, now: Millis) {
         if !self.is_quorum_fresh {
             return;
         }
         let Some(arbiter) = &mut self.arbiter else { return };
-        for (from, message) in self.waiting_requests.drain(..) {
+        let count = self.waiting_requests.len().min(STEP_CLAIMS_MAX);
+        for (from, message) in self.waiting_requests.drain(..count) {
             arbiter.handle(now, from, message);
         }
     }

@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex, Weak};
 
 use broker_core::claim::{
     Arbiter, ClaimAnswer, ConnectionPlace, FromArbiter, NodeAction, NodeClaims, RequestId,
-    ToArbiter, ToPeer, WorkerIndex,
+    RetiredClaims, ToArbiter, ToPeer, WorkerIndex,
 };
 use broker_core::engine::ClaimOutcome;
 use broker_core::interest::{InterestAction, InterestGossip};
@@ -44,12 +44,14 @@ pub(super) struct Core<E: Environment = Process> {
     claims: NodeClaims<Session>,
     /// While this node leads.
     arbiter: Option<Arbiter>,
+    /// The tables of its former arbiters, until they are freed.
+    retired: Vec<RetiredClaims>,
     /// What its next arbiter's grants stand behind.
     last_grant: u64,
     /// Requests to the arbiter that have come while no quorum was known to follow it.
     waiting_requests: VecDeque<(NodeId, ToArbiter)>,
     interest: InterestGossip,
-    /// When the next slice of filters is told or swept.
+    /// When the next slice of filters or claims is told or swept.
     step_due: Option<Millis>,
     rests: Rests,
     extractions: extractions::Extractions,
@@ -98,6 +100,7 @@ impl<E: Environment> Core<E> {
                 outboxes: parts.workers.iter().map(Outbox::new).collect(),
                 claims: NodeClaims::new(now, parts.this, RequestId(first)),
                 arbiter: None,
+                retired: Vec::new(),
                 last_grant: Arbiter::first_seq(parts.start),
                 waiting_requests: VecDeque::new(),
                 interest: InterestGossip::new(workers, WORKERS_MAX as u8, first, seed)
@@ -244,7 +247,7 @@ impl<E: Environment> Core<E> {
         }
         self.interest.handle_timeout(now);
         self.give_up_rests(now);
-        self.step_interest();
+        self.step(now);
         self.carry_out(now);
     }
 
@@ -327,7 +330,7 @@ impl<E: Environment> Core<E> {
     fn tell_node(&mut self, now: Millis, node: NodeId, message: FromArbiter) {
         if node == self.this {
             self.claims.handle_arbiter(now, node, message);
-        } else {
+        } else if !matches!(message, FromArbiter::Entered { .. }) || self.paces_reports(node) {
             self.to_peer(node, &PeerMessage::FromArbiter(message));
         }
     }

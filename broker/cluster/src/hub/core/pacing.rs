@@ -1,6 +1,8 @@
-//! Sends this node's filters to a peer as the link has room, and sweeps out stale ones, a slice at a time.
+//! Sends this node's filters and claims as the links have room, and sweeps out stale ones, a slice at a time.
 
-use broker_core::types::Millis;
+use broker_core::claim::{Arbiter, RetiredClaims};
+use broker_core::cluster_state::Feature;
+use broker_core::types::{Millis, NodeId};
 
 use super::Core;
 use crate::Environment;
@@ -10,16 +12,40 @@ const STEP_PAUSE_MILLIS: u64 = 1;
 
 impl<E: Environment> Core<E> {
     /// Takes the next step, if one is planned.
-    pub(super) fn step_interest(&mut self) {
-        if self.step_due.take().is_some() {
-            self.interest.step(|node| self.carrier.has_room(node));
+    pub(super) fn step(&mut self, now: Millis) {
+        if self.step_due.take().is_none() {
+            return;
         }
+        self.interest.step(|node| self.carrier.has_room(node));
+        if let Some(leader) = self.claims.reports_to()
+            && (leader == self.this || self.carrier.has_room(leader))
+        {
+            self.claims.step(self.paces_reports(leader));
+        }
+        if let Some(arbiter) = &mut self.arbiter {
+            arbiter.step(now);
+        }
+        self.take_waiting_requests(now);
+        self.retired.retain_mut(RetiredClaims::free_slice);
+    }
+
+    /// Whether the parts of a report between this node and that one are answered.
+    pub(super) fn paces_reports(&self, node: NodeId) -> bool {
+        self.carrier.knows(node, Feature::PacedReports.level())
     }
 
     /// Sets the time of the next step, if there is one.
     pub(super) fn plan_step(&mut self, now: Millis) {
-        if self.step_due.is_none() && self.interest.has_steps() {
+        if self.step_due.is_none() && self.has_steps() {
             self.step_due = Some(now.plus(STEP_PAUSE_MILLIS));
         }
+    }
+
+    fn has_steps(&self) -> bool {
+        self.interest.has_steps()
+            || self.claims.reports_to().is_some()
+            || self.arbiter.as_ref().is_some_and(Arbiter::has_steps)
+            || self.is_quorum_fresh && !self.waiting_requests.is_empty()
+            || !self.retired.is_empty()
     }
 }

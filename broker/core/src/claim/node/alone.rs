@@ -6,8 +6,8 @@
 //! themselves they are ordered by time.
 
 use super::NodeClaims;
-use crate::claim::Claim;
 use crate::claim::message::ToArbiter;
+use crate::claim::{Claim, STEP_CLAIMS_MAX};
 use crate::types::{ClientId, Millis};
 
 /// No arbiter has this term.
@@ -51,10 +51,13 @@ impl<S> NodeClaims<S> {
         self.start_taking(now, client_id, claim, reachable);
     }
 
-    /// Tells the arbiter, which is back, of its claims that were replaced meanwhile.
-    pub(super) fn tell_let_go(&mut self) {
-        for (client_id, claim) in std::mem::take(&mut self.alone.let_go) {
+    /// Tells the arbiter, which is back, of a slice of its claims that were replaced meanwhile. True
+    /// when it knows all.
+    pub(super) fn tell_let_go(&mut self) -> bool {
+        let left = self.alone.let_go.len().saturating_sub(STEP_CLAIMS_MAX);
+        for (client_id, claim) in self.alone.let_go.split_off(left) {
             self.tell_arbiter(ToArbiter::Release { client_id, claim });
         }
+        left == 0
     }
 }

@@ -17,6 +17,16 @@ pub(super) struct Entry<S> {
 pub(super) struct Held {
     pub(super) worker: WorkerIndex,
     pub(super) claim: Claim,
+    /// Lends `Option<Held>` its tag, which saves eight bytes for each identifier.
+    _tag: bool,
+}
+
+const _: () = assert!(size_of::<Entry<()>>() <= 32);
+
+impl Held {
+    pub(super) const fn new(worker: WorkerIndex, claim: Claim) -> Self {
+        Self { worker, claim, _tag: false }
+    }
 }
 
 #[derive(Debug)]
@@ -62,6 +72,13 @@ impl<S> Entry<S> {
     pub(super) fn fence_pending(&mut self, claim: Claim) {
         if let Some(pending) = &mut self.pending {
             pending.fence = pending.fence.max(claim);
+        }
+    }
+
+    pub(super) fn taking(&self) -> Option<&Taking<S>> {
+        match self.pending.as_deref() {
+            Some(Pending { phase: Phase::Taking(taking), .. }) => Some(taking),
+            _ => None,
         }
     }
 

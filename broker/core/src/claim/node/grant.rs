@@ -21,7 +21,9 @@ impl<S> NodeClaims<S> {
             Some(Pending { phase: Phase::Asked { request: asked, .. }, .. }) => *asked == request,
             _ => false,
         };
-        let Some(entry) = self.entries.get_mut(&client_id).filter(asked) else {
+        let is_valid = request >= self.report.requests_below;
+        let Some(entry) = self.entries.get_mut(&client_id).filter(|it| is_valid && asked(it))
+        else {
             // The connection has gone or been told something else meanwhile.
             self.tell_arbiter(ToArbiter::Release { client_id, claim });
             return;
@@ -87,9 +89,10 @@ impl<S> NodeClaims<S> {
         let claim = taking.claim;
         let (cleared, session) = taking.finish();
         let session = session.filter(|_| !clean_start);
-        entry.held = Some(Held { worker: place.worker, claim });
+        entry.held = Some(Held::new(place.worker, claim));
         self.answer(place, client_id.clone(), ClaimAnswer::Granted { claim, session });
         self.tell_arbiter(ToArbiter::Settled { client_id: client_id.clone(), claim, cleared });
+        self.skip_deadlines();
     }
 
     pub(super) fn denied(
@@ -100,7 +103,7 @@ impl<S> NodeClaims<S> {
         client_id: &ClientId,
         denial: Denial,
     ) {
-        if self.leader != Some((node, term)) {
+        if self.leader != Some((node, term)) || request < self.report.requests_below {
             return;
         }
         let Some(entry) = self.entries.get_mut(client_id) else { return };
@@ -108,7 +111,7 @@ impl<S> NodeClaims<S> {
         match denial {
             Denial::NotReported => {
                 if entry.pending.as_mut().is_some_and(asked) {
-                    self.report();
+                    self.report_missed();
                 }
             }
             Denial::Overloaded => {

@@ -11,8 +11,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use self::alone::Alone;
 use self::entry::{Entry, Extraction, Pending, Phase, Whom};
+use self::report::Report;
 use super::message::{FromArbiter, RequestId, ToArbiter, ToPeer};
-use super::{Claim, GRANT_MILLIS_MAX};
+use super::{Claim, GRANT_MILLIS_MAX, STEP_CLAIMS_MAX, skip_over};
 use crate::types::{ClientId, Millis, NodeId};
 
 pub use self::action::{ClaimAnswer, ConnectionPlace, NodeAction, Ticket, WorkerIndex};
@@ -33,6 +34,9 @@ pub struct NodeClaims<S> {
     taking_deadlines: VecDeque<(Millis, ClientId, Claim)>,
     actions: Vec<NodeAction<S>>,
     alone: Alone,
+    report: Report,
+    /// Take-overs that may still wait for a node whose link is down.
+    unlinked: VecDeque<ClientId>,
 }
 
 impl<S> NodeClaims<S> {
@@ -53,6 +57,8 @@ impl<S> NodeClaims<S> {
             taking_deadlines: VecDeque::new(),
             actions: Vec::new(),
             alone: Alone::default(),
+            report: Report::default(),
+            unlinked: VecDeque::new(),
         }
     }
 
@@ -115,7 +121,6 @@ impl<S> NodeClaims<S> {
         if is_leaderless {
             return self.grant_alone(now, client_id);
         }
-        self.skip_deadlines();
         self.deadlines.push_back((deadline, client_id.clone()));
         self.send_request(request, client_id.clone());
     }
@@ -191,14 +196,20 @@ impl<S> NodeClaims<S> {
     /// The link to `node` is down: nobody waits for it any longer.
     pub fn link_down(&mut self, node: NodeId) {
         self.linked.remove(&node);
-        let awaits = |(id, entry): (&ClientId, &mut Entry<S>)| {
-            let taking = entry.taking_mut().filter(|taking| taking.is_awaited(node))?;
-            taking.give_up(node);
-            taking.is_complete().then(|| id.clone())
-        };
-        let complete: Vec<ClientId> = self.entries.iter_mut().filter_map(awaits).collect();
-        for client_id in complete {
-            self.finish_taking(&client_id);
+        // A late look is harmless, so they go with the time-outs, a slice at a time.
+        self.unlinked = self.taking_deadlines.iter().map(|(_, id, _)| id.clone()).collect();
+        self.give_up_unlinked();
+    }
+
+    fn give_up_unlinked(&mut self) {
+        for _ in 0..STEP_CLAIMS_MAX {
+            let Some(client_id) = self.unlinked.pop_front() else { break };
+            if let Some(taking) = self.entries.get_mut(&client_id).and_then(Entry::taking_mut) {
+                taking.give_up(|node| !self.linked.contains(&node));
+                if taking.is_complete() {
+                    self.finish_taking(&client_id);
+                }
+            }
         }
     }
 
@@ -220,6 +231,9 @@ impl<S> NodeClaims<S> {
                 self.denied(node, term, request, &client_id, denial);
             }
             FromArbiter::Revoke { client_id, claim } => self.revoke(&client_id, claim),
+            FromArbiter::Entered { term } => {
+                self.report.is_unanswered &= self.leader != Some((node, term));
+            }
         }
     }
 
@@ -240,17 +254,20 @@ impl<S> NodeClaims<S> {
     pub fn next_timeout(&self) -> Option<Millis> {
         let asked = self.deadlines.front().map(|(due, _)| *due);
         let taking = self.taking_deadlines.front().map(|(due, ..)| *due);
-        asked.into_iter().chain(taking).min()
+        asked.into_iter().chain(taking).chain(self.unlinked.front().map(|_| Millis(0))).min()
     }
 
-    /// Gives up what has been waited for long enough.
+    /// Gives up a slice of what has been waited for long enough.
     pub fn handle_timeout(&mut self, now: Millis) {
-        while let Some((_, client_id)) = self.deadlines.pop_front_if(|(due, _)| *due <= now) {
+        self.give_up_unlinked();
+        for _ in 0..STEP_CLAIMS_MAX {
+            let due = self.deadlines.pop_front_if(|(due, _)| *due <= now);
+            let Some((_, client_id)) = due else { break };
             self.give_up_request(now, &client_id);
         }
-        while let Some((_, client_id, claim)) =
-            self.taking_deadlines.pop_front_if(|(due, ..)| *due <= now)
-        {
+        for _ in 0..STEP_CLAIMS_MAX {
+            let due = self.taking_deadlines.pop_front_if(|(due, ..)| *due <= now);
+            let Some((_, client_id, claim)) = due else { break };
             let taking = self.entries.get_mut(&client_id).and_then(Entry::taking_mut);
             if taking.is_some_and(|taking| taking.claim == claim) {
                 self.finish_taking(&client_id);
@@ -258,18 +275,19 @@ impl<S> NodeClaims<S> {
         }
     }
 
-    /// Drops the deadlines at the front whose requests were answered: most are within milliseconds,
-    /// so that next to none are kept.
     fn skip_deadlines(&mut self) {
         let entries = &self.entries;
-        let is_over = |(due, client_id): &mut (Millis, ClientId)| {
+        let is_over = |(due, client_id): &(Millis, ClientId)| {
             let pending = entries.get(client_id).and_then(|entry| entry.pending.as_deref());
             !pending.is_some_and(|pending| match &pending.phase {
                 Phase::Asked { deadline, .. } => deadline == due,
                 Phase::Taking(_) => false,
             })
         };
-        while self.deadlines.pop_front_if(is_over).is_some() {}
+        skip_over(&mut self.deadlines, is_over);
+        skip_over(&mut self.taking_deadlines, |(_, client_id, claim)| {
+            entries.get(client_id).and_then(Entry::taking).is_none_or(|it| it.claim != *claim)
+        });
     }
 
     fn send(&mut self, node: NodeId, message: ToPeer<S>) {

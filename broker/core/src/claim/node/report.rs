@@ -1,64 +1,137 @@
 //! What the registry tells the arbiter. Pure.
 
+use std::collections::VecDeque;
+use std::ops::Bound;
+
 use super::NodeClaims;
 use super::action::NodeAction;
-use super::entry::{Held, Phase};
-use crate::claim::REPORT_PART_MAX;
+use super::entry::{Entry, Phase};
 use crate::claim::message::{Holding, RequestId, ToArbiter};
-use crate::types::ClientId;
+use crate::claim::{REPORT_PART_MAX, STEP_CLAIMS_MAX};
+use crate::types::{ClientId, NodeId};
+
+/// Bytes of identifiers at which a part ends. One identifier may have 65,535.
+const PART_BYTES: usize = 128 << 10;
+
+/// How far the node is with telling the leader.
+#[derive(Debug, Default)]
+pub(super) struct Report {
+    /// Where the next part begins; `None` after the last one.
+    next: Option<Bound<ClientId>>,
+    /// Answers to requests below this number count no longer.
+    pub(super) requests_below: RequestId,
+    /// The leader has not entered the latest part yet.
+    pub(super) is_unanswered: bool,
+    /// Requests wait for the last part: a leader of an earlier version denies them until then.
+    holds_requests: bool,
+    /// Identifiers that are still to be asked for again.
+    unasked: VecDeque<ClientId>,
+}
 
 impl<S> NodeClaims<S> {
-    /// Tells the leader all that is held, and asks again for all that is pending.
+    /// Begins to tell the leader all that is held, and to ask again for all that is pending.
     pub(super) fn report(&mut self) {
-        let Some((leader, term)) = self.leader.filter(|(node, _)| self.linked.contains(node))
-        else {
+        if self.reachable_leader().is_some() {
+            self.report = Report { next: Some(Bound::Unbounded), ..Report::default() };
+            self.outdate_requests();
+            self.step(true);
+        }
+    }
+
+    /// The leader, while [`Self::step`] has something for it.
+    #[must_use]
+    pub fn reports_to(&self) -> Option<NodeId> {
+        let has_steps = self.report.next.is_some() || !self.report.unasked.is_empty();
+        has_steps.then(|| self.reachable_leader()).flatten().map(|(leader, _)| leader)
+    }
+
+    /// Sends the next part of the report, and a slice of the requests. `is_paced`: the leader answers
+    /// each part, and the next one waits for that.
+    pub fn step(&mut self, is_paced: bool) {
+        let Some((_, term)) = self.reachable_leader() else { return };
+        // Otherwise the arbiter would revoke what has replaced these claims.
+        if !self.tell_let_go() {
             return;
-        };
-        self.tell_let_go();
-        let requests_below = RequestId(self.next_request);
-        let mut held: Vec<Holding> = Vec::new();
-        let mut asked: Vec<(RequestId, ClientId)> = Vec::new();
-        for (client_id, entry) in &mut self.entries {
-            let mut hold = |claim, settled| {
-                held.push(Holding { client_id: client_id.clone(), claim, settled });
-            };
-            if let Some(Held { claim, .. }) = entry.held {
-                hold(claim, true);
-            }
-            match entry.pending.as_mut().map(|pending| &mut pending.phase) {
-                Some(Phase::Asked { request, .. }) => {
-                    *request = RequestId(self.next_request);
-                    self.next_request += 1;
-                    asked.push((*request, client_id.clone()));
-                }
-                Some(Phase::Taking(taking)) => hold(taking.claim, false),
-                None => {}
+        }
+        if !(is_paced && self.report.is_unanswered) {
+            self.send_part(term);
+        }
+        for _ in 0..STEP_CLAIMS_MAX {
+            let Some(client_id) = self.report.unasked.pop_front() else { break };
+            let pending = self.entries.get_mut(&client_id).and_then(|it| it.pending.as_mut());
+            if let Some(Phase::Asked { request, .. }) = pending.map(|pending| &mut pending.phase)
+                && *request < self.report.requests_below
+            {
+                let again = RequestId(self.next_request);
+                (*request, self.next_request) = (again, again.0 + 1);
+                self.send_request(again, client_id);
             }
         }
-        let parts = held.len().div_ceil(REPORT_PART_MAX).max(1);
-        let mut rest = held.into_iter();
-        for part in 0..parts {
-            let held = rest.by_ref().take(REPORT_PART_MAX).collect();
-            let (first, last) = (part == 0, part + 1 == parts);
-            let message = ToArbiter::Report { term, first, last, requests_below, held };
-            self.actions.push(NodeAction::ToArbiter { leader, message });
+    }
+
+    /// The leader has denied a request for want of a report.
+    pub(super) fn report_missed(&mut self) {
+        match self.report.next {
+            Some(_) => self.report.holds_requests = true,
+            None => self.report(),
         }
-        for (request, client_id) in asked {
-            self.send_request(request, client_id);
+    }
+
+    fn outdate_requests(&mut self) {
+        self.report.requests_below = RequestId(self.next_request);
+        self.report.unasked = self.deadlines.iter().map(|(_, id)| id.clone()).collect();
+    }
+
+    fn send_part(&mut self, term: u64) {
+        let Some(from) = self.report.next.take() else { return };
+        let first = from == Bound::Unbounded;
+        let mut rest = self.entries.range((from, Bound::Unbounded));
+        let mut held = part_of(&mut rest);
+        let next = rest.next().map(|(client_id, _)| client_id);
+        if let Some(next) = next.filter(|_| first) {
+            // The arbiter grants from the first part on, and must know the take-overs under way.
+            let taking = self.taking_deadlines.iter().take(REPORT_PART_MAX);
+            let later = taking.filter(|(_, client_id, _)| client_id >= next);
+            held.extend(part_of(later.filter_map(|(_, id, _)| self.entries.get_key_value(id))));
+        }
+        let (last, requests_below) = (next.is_none(), self.report.requests_below);
+        (self.report.next, self.report.is_unanswered) = (next.cloned().map(Bound::Included), true);
+        self.tell_arbiter(ToArbiter::Report { term, first, last, requests_below, held });
+        if last && std::mem::take(&mut self.report.holds_requests) {
+            self.outdate_requests();
         }
     }
 
     pub(super) fn send_request(&mut self, request: RequestId, client_id: ClientId) {
-        if let Some((_, term)) = self.leader {
+        if let Some((_, term)) = self.leader.filter(|_| !self.report.holds_requests) {
             self.tell_arbiter(ToArbiter::Request { term, request, client_id });
         }
+    }
+
+    fn reachable_leader(&self) -> Option<(NodeId, u64)> {
+        self.leader.filter(|(node, _)| self.linked.contains(node))
     }
 
     /// Nothing is sent while the leader is unknown or out of reach: the report that follows says
     /// it all.
     pub(super) fn tell_arbiter(&mut self, message: ToArbiter) {
-        if let Some((leader, _)) = self.leader.filter(|(node, _)| self.linked.contains(node)) {
+        if let Some((leader, _)) = self.reachable_leader() {
             self.actions.push(NodeAction::ToArbiter { leader, message });
         }
     }
+}
+
+/// The claims of as many entries as fit into a part.
+fn part_of<'a, S: 'a>(entries: impl Iterator<Item = (&'a ClientId, &'a Entry<S>)>) -> Vec<Holding> {
+    let (mut held, mut bytes) = (Vec::new(), 0);
+    for (client_id, entry) in entries.take(REPORT_PART_MAX) {
+        let holding = |claim, settled| Holding { client_id: client_id.clone(), claim, settled };
+        held.extend(entry.held.map(|held| holding(held.claim, true)));
+        held.extend(entry.taking().map(|taking| holding(taking.claim, false)));
+        bytes += client_id.as_str().len();
+        if bytes >= PART_BYTES {
+            break;
+        }
+    }
+    held
 }

@@ -1,0 +1,150 @@
+//! The arbiter's table: which nodes may hold each Client Identifier. Pure.
+//!
+//! A node's claims end all at once, when it has reported anew or has left. They count no longer from that
+//! moment, and a sweep gives their memory back in slices.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::{Entry, IntoIter};
+use std::ops::Bound;
+
+use super::message::RequestId;
+use super::{Claim, STEP_CLAIMS_MAX};
+use crate::types::{ClientId, NodeId};
+
+/// A node that may hold an identifier.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Holder {
+    pub(super) node: NodeId,
+    pub(super) claim: Claim,
+    /// The request that was granted; 0 for a claim from a report.
+    pub(super) request: RequestId,
+    /// The arbiter's round in which the claim was last named.
+    pub(super) round: u32,
+    pub(super) settled: bool,
+}
+
+/// The beginning of a report. It outdates the node's earlier claims that it doesn't name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Cut {
+    pub(super) round: u32,
+    pub(super) requests_below: RequestId,
+}
+
+/// The holders of one identifier, in the order of their claims.
+#[derive(Debug)]
+enum Record {
+    One(Holder),
+    Several(Box<[Holder]>),
+}
+
+const _: () = assert!(size_of::<Record>() <= 40);
+
+impl Record {
+    fn holders(&self) -> &[Holder] {
+        match self {
+            Self::One(holder) => std::slice::from_ref(holder),
+            Self::Several(holders) => holders,
+        }
+    }
+
+    fn of(holders: &[Holder]) -> Option<Self> {
+        match holders {
+            [] => None,
+            [holder] => Some(Self::One(*holder)),
+            _ => Some(Self::Several(holders.into())),
+        }
+    }
+}
+
+/// The table. It is a tree, so it never moves all entries at once.
+#[derive(Debug, Default)]
+pub(super) struct Holders {
+    records: BTreeMap<ClientId, Record>,
+    cuts: BTreeMap<NodeId, Cut>,
+    /// Where the sweep goes on.
+    sweep: Option<Bound<ClientId>>,
+    /// Reused from change to change.
+    buffer: Vec<Holder>,
+}
+
+impl Holders {
+    pub(super) fn len(&self) -> usize {
+        self.records.len()
+    }
+
+    /// Changes the holders of an identifier that still count, and gives the result.
+    pub(super) fn change(
+        &mut self,
+        client_id: &ClientId,
+        change: impl FnOnce(&mut Vec<Holder>),
+    ) -> &[Holder] {
+        let entry = self.records.entry(client_id.clone());
+        self.buffer.clear();
+        if let Entry::Occupied(known) = &entry {
+            self.buffer.extend(known.get().holders().iter().filter(|it| counts(&self.cuts, it)));
+        }
+        change(&mut self.buffer);
+        match (entry, Record::of(&self.buffer)) {
+            (Entry::Occupied(mut known), Some(record)) => *known.get_mut() = record,
+            (Entry::Occupied(known), None) => drop(known.remove()),
+            (Entry::Vacant(new), Some(record)) => _ = new.insert(record),
+            (Entry::Vacant(_), None) => {}
+        }
+        &self.buffer
+    }
+
+    /// The node's claims from before the cut count no longer.
+    pub(super) fn outdate(&mut self, node: NodeId, cut: Cut) {
+        self.cuts.insert(node, cut);
+        self.sweep = Some(Bound::Unbounded);
+        self.sweep();
+    }
+
+    pub(super) const fn is_sweeping(&self) -> bool {
+        self.sweep.is_some()
+    }
+
+    /// Removes the outdated claims of the next slice.
+    pub(super) fn sweep(&mut self) {
+        let Some(from) = self.sweep.take() else { return };
+        let mut rest = self.records.range((from, Bound::Unbounded));
+        let is_outdated = |holder: &Holder| !counts(&self.cuts, holder);
+        let slice = rest.by_ref().take(STEP_CLAIMS_MAX);
+        let outdated = slice.filter(|(_, record)| record.holders().iter().any(is_outdated));
+        let outdated: Vec<ClientId> = outdated.map(|(client_id, _)| client_id.clone()).collect();
+        self.sweep = rest.next().map(|(client_id, _)| Bound::Included(client_id.clone()));
+        for client_id in outdated {
+            self.change(&client_id, |_| {});
+        }
+    }
+
+    pub(super) fn retire(self) -> RetiredClaims {
+        RetiredClaims(self.records.into_iter())
+    }
+}
+
+fn counts(cuts: &BTreeMap<NodeId, Cut>, holder: &Holder) -> bool {
+    let cut = cuts.get(&holder.node);
+    cut.is_none_or(|cut| holder.round >= cut.round || holder.request >= cut.requests_below)
+}
+
+/// Adds a holder at its place, or renews it.
+pub(super) fn enter(holders: &mut Vec<Holder>, holder: Holder) {
+    match holders.iter_mut().find(|it| it.node == holder.node && it.claim == holder.claim) {
+        Some(known) => {
+            (known.settled, known.round) = (known.settled | holder.settled, holder.round)
+        }
+        None => holders.insert(holders.partition_point(|it| it.claim < holder.claim), holder),
+    }
+}
+
+/// The table of a former leader. Freeing it at once would hold up the thread.
+#[derive(Debug)]
+pub struct RetiredClaims(IntoIter<ClientId, Record>);
+
+impl RetiredClaims {
+    /// Frees a slice; false when nothing is left.
+    pub fn free_slice(&mut self) -> bool {
+        self.0.nth(STEP_CLAIMS_MAX - 1).is_some()
+    }
+}
