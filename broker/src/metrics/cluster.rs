@@ -15,6 +15,7 @@ impl Metrics {
         self.log(page)?;
         self.proposals(page)?;
         self.durable_sessions(page)?;
+        self.kept_wills(page)?;
         self.queue_ages(page)?;
         self.storage(page)?;
         self.policy(page)
@@ -171,6 +172,17 @@ impl Metrics {
             "cluster_subscriptions",
             "Subscriptions of all brokers.",
             all.sum.subscriptions + away.subscriptions,
+        )
+    }
+
+    fn kept_wills(&self, page: &mut Page) -> Written {
+        let (wills, bytes) = self.parts.meta.sessions().will_totals();
+        page.family(
+            Kind::Gauge,
+            "kept_wills",
+            "Wills that the cluster keeps for sessions in a broker's memory.",
+            "unit",
+            &[("messages", wills), ("bytes", bytes)],
         )
     }
 

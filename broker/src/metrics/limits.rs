@@ -79,7 +79,7 @@ const fn applied(
     admission: &AdmissionReading,
     limits: &Limits,
     origins: u64,
-) -> [(&'static str, u64); 18] {
+) -> [(&'static str, u64); 19] {
     [
         ("connections", admission.connections),
         ("connections_per_listener", admission.per_listener),
@@ -96,6 +96,7 @@ const fn applied(
         ("topic_alias", limits.topic_alias),
         ("connect_timeout", limits.connect_timeout),
         ("durable_sessions", limits.durable_sessions),
+        ("wills", limits.wills),
         ("message_expiry", limits.message_expiry),
         ("retained_expiry", limits.retained_expiry),
         ("websocket_origin", origins),
@@ -131,12 +132,13 @@ mod tests {
         set(&mut limits.topic_alias, "topic_alias");
         set(&mut limits.connect_timeout, "connect_timeout");
         set(&mut limits.durable_sessions, "durable_sessions");
+        set(&mut limits.wills, "wills");
         set(&mut limits.message_expiry, "message_expiry");
         set(&mut limits.retained_expiry, "retained_expiry");
         let mut origins = 0;
         set(&mut origins, "websocket_origin");
         assert_eq!(applied(&admission, &limits, origins).to_vec(), expected);
         let twice = applied(&admission, &(limits + limits), origins);
-        assert!(twice[5..17].iter().zip(&expected[5..]).all(|(sum, one)| sum.1 == one.1 * 2));
+        assert!(twice[5..18].iter().zip(&expected[5..]).all(|(sum, one)| sum.1 == one.1 * 2));
     }
 }

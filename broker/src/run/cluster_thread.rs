@@ -174,6 +174,7 @@ async fn open(
     let meta = start_meta(meta_config, &links, directory, hub.clock, is_alone).await?;
     let totals = Totals::new(Arc::clone(&hub.workers), &links);
     let hub = Hub::start(HubParts {
+        has_cluster: config.cluster.is_some(),
         config,
         links: links.clone(),
         meta: meta.clone(),

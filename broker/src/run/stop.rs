@@ -10,6 +10,9 @@ use crate::worker;
 /// gives.
 pub const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Longest wait for the clients' wills. The leader publishes those that are left.
+const WILLS_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// Stops accepting, tells the clients, hands leadership over, and closes what is open.
 pub(super) async fn stop(broker: Broker) {
     tracing::info!("stopping");
@@ -17,6 +20,11 @@ pub(super) async fn stop(broker: Broker) {
     // Acceptors and the admin API end where they wait; the ports are free with that.
     tasks.shutdown().await;
     let all = async {
+        // Kept wills come back from the log, and need a worker to route them.
+        if cluster.meta.sessions().has_wills_of(cluster.meta.node_id()) {
+            workers.leave().await;
+        }
+        let _ = tokio::time::timeout(WILLS_TIMEOUT, cluster.meta.own_wills_ended()).await;
         let (threads, ()) = tokio::join!(workers.stop(), integrations.stop());
         // While clients take their leave the cluster stays: what they sent last is still forwarded.
         if joined(threads, worker::STOP_TIMEOUT * 2).await.is_err() {

@@ -119,6 +119,13 @@ impl Workers {
         }
     }
 
+    /// Has every worker send its clients away.
+    pub(super) async fn leave(&self) {
+        for worker in self.handles.iter() {
+            let _ = worker.inbox.send(ToWorker::Leave).await;
+        }
+    }
+
     /// Has every worker tell its clients and end; returns the threads.
     pub(super) async fn stop(self) -> Vec<JoinHandle<io::Result<()>>> {
         for worker in self.handles.iter() {

@@ -11,7 +11,7 @@ use super::connection::accept;
 use super::drain::set_pace;
 use super::flush::tell_dropping;
 use super::state::Worker;
-use broker_cluster::threads::ToWorker;
+use broker_cluster::threads::{ToHub, ToWorker};
 use broker_process::wakes::gathered;
 
 /// Messages taken at a time, before the sockets get their turn.
@@ -23,6 +23,9 @@ const BYTES_PER_TURN: usize = 512 * 1024;
 
 /// Clients that a stopping worker disconnects before it writes to them.
 const CLIENTS_PER_TURN: usize = 1_024;
+
+/// The pace at which it does so while the cluster keeps wills of theirs.
+const LEAVE_CLIENTS_PER_SECOND: u32 = 40_000;
 
 /// How often a stopping worker looks whether its clients are gone.
 const STOP_POLL: Duration = Duration::from_millis(5);
@@ -67,6 +70,7 @@ fn delivered_bytes(message: &ToWorker) -> usize {
 /// Tells every client, and waits until they are gone or the time is up.
 async fn stop(worker: &Rc<Worker>) {
     worker.is_stopping.set(true);
+    worker.engine.borrow_mut().leave_wills();
     while worker.engine.borrow_mut().drain_some(worker.now(), CLIENTS_PER_TURN) == CLIENTS_PER_TURN
     {
         worker.flush.set();
@@ -136,6 +140,12 @@ impl Worker {
                 messages.iter().for_each(|message| engine.publish_live(now, message));
             }
             ToWorker::Pace(sender) => self.pace(sender),
+            ToWorker::Echo(senders) => {
+                drop(engine);
+                self.forward();
+                self.hub.push(ToHub::Echo(senders));
+            }
+            ToWorker::Leave => set_pace(self, LEAVE_CLIENTS_PER_SECOND),
             ToWorker::Sys(values) => engine.publish_sys(now, &values),
             ToWorker::Drain { clients_per_second, server_reference } => {
                 engine.set_drain_reference(server_reference);

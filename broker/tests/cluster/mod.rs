@@ -8,3 +8,4 @@ mod previous;
 mod routing;
 mod shared;
 mod strangers;
+mod wills;

@@ -75,6 +75,7 @@ impl Hub {
             ToHub::Withdraw { .. }
             | ToHub::Rest { .. }
             | ToHub::Forward { .. }
+            | ToHub::Echo(_)
             | ToHub::PolicyEnforced { .. }
             | ToHub::ProposeSessions { .. } => {}
         }

@@ -52,11 +52,12 @@ pub enum Count {
     SessionsFoundOver,
     AgainstSchema,
     PassedSchema,
+    Wills,
 }
 
 impl Count {
     /// All, in the order in which they are printed.
-    pub const ALL: [Self; 45] = [
+    pub const ALL: [Self; 46] = [
         Self::Killed,
         Self::AllKilled,
         Self::DiskLost,
@@ -102,6 +103,7 @@ impl Count {
         Self::SessionsFoundOver,
         Self::AgainstSchema,
         Self::PassedSchema,
+        Self::Wills,
     ];
 
     /// In words.
@@ -153,6 +155,7 @@ impl Count {
             Self::SessionsFoundOver => "sessions that were over after some time away",
             Self::AgainstSchema => "messages that an enforced schema had to stop",
             Self::PassedSchema => "messages that arrived on the topics of schemas",
+            Self::Wills => "wills whose order was checked",
         }
     }
 }

@@ -95,6 +95,10 @@ pub(crate) enum Event {
     Offered { entry: &'static str, message: MessageId },
     /// The subscriber of those topics has a message.
     Arrived { message: MessageId },
+    /// A device that never comes back was let in with this will.
+    WillOwed { message: MessageId },
+    /// A subscriber has a device's announcement or will.
+    Presence { client: Client, is_durable: bool, message: MessageId },
     /// What a new Subscription finds on a node, when all is over.
     Retained { node: NodeId, found: Vec<MessageId> },
 }
@@ -157,6 +161,8 @@ impl fmt::Display for Event {
             Self::SchemaEnforced { divisor } => write!(f, "schema: refuses by {divisor:?}"),
             Self::Offered { entry, message } => write!(f, "{message} comes as {entry}"),
             Self::Arrived { message } => write!(f, "inspector receives {message}"),
+            Self::WillOwed { message } => write!(f, "{message} is a will that must come"),
+            Self::Presence { client, message, .. } => write!(f, "{client} sees {message}"),
             Self::Retained { node, found } => {
                 write!(f, "{node} has retained")?;
                 found.iter().try_for_each(|message| write!(f, " {message}"))

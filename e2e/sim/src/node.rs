@@ -135,6 +135,7 @@ pub(crate) async fn start(cluster: &Cluster, place: usize) {
     };
     let hub = Hub::start(HubParts {
         config: Arc::new(config),
+        has_cluster: true,
         links,
         meta: meta.clone(),
         clock,
@@ -181,7 +182,8 @@ fn start_workers(
             history: cluster.history.clone(),
             policy: Arc::clone(&policy),
             retained: meta.retained(),
-            sessions: (!cluster.is_in_memory).then(|| meta.sessions()),
+            sessions: meta.sessions(),
+            is_in_memory: cluster.is_in_memory,
             hub: hub.clone(),
             workers: Arc::clone(&handles),
             inbox,

@@ -7,7 +7,7 @@ use std::time::Duration;
 use openraft::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
 
-use crate::client::{Numbers, leave, read_retained};
+use crate::client::{Numbers, leave, presence, read_retained};
 use crate::cluster::Cluster;
 use crate::count::{Count, Counts, Tally};
 use crate::digest::Digest;
@@ -35,6 +35,9 @@ const LEAVES_PERCENT: u64 = 25;
 
 /// One of so many seeds has feeds, unless its sessions are in memory.
 const FEEDS_EVERY: u64 = 4;
+
+/// One of so many seeds has devices whose wills are checked.
+const PRESENCE_EVERY: u64 = 3;
 
 /// Of every eight seeds, these have schemas.
 const SCHEMAS_AT: [u64; 3] = [5, 6, 7];
@@ -116,9 +119,16 @@ async fn play(seed: u64, network: Network, history: &History) {
             Err(missing) => return history.violate(format!("liveness, for schemas: {missing}")),
         }
     }
+    let has_presence = seed % PRESENCE_EVERY == PRESENCE_EVERY - 1;
+    if has_presence {
+        presence::start(&cluster, Random::new(seed, "presence"), &numbers).await;
+    }
     faults::harm(&cluster, &mut random, elapsed() + HARM).await;
     sleep(AFTER).await;
     cluster.end();
+    if has_presence && let Some(missing) = presence::rest(&cluster).await {
+        history.violate(format!("liveness: {missing}"));
+    }
     if let Some(missing) = liveness::rest(&cluster).await {
         history.end();
         return history.violate(format!("liveness: {missing}"));

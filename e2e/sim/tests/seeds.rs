@@ -51,6 +51,7 @@ fn nothing_is_wrong_under_the_first_seeds() {
         Count::TakenOver,
         Count::AgainstSchema,
         Count::PassedSchema,
+        Count::Wills,
     ] {
         assert!(counts.get(count) > 0, "no {}", count.name());
     }

@@ -34,6 +34,8 @@ use crate::{Environment, Process, WallClock};
 pub struct HubParts<E: Environment = Process> {
     /// The configuration.
     pub config: Arc<Config>,
+    /// False for a broker that stands alone.
+    pub has_cluster: bool,
     /// The peers; not started yet, so that no frame is missed.
     pub links: E::Links,
     /// Consensus.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use broker_config::{Durability, SharedSubscriptionStrategy};
 use broker_core::cluster_state::{Command, Outcome};
+use broker_core::durable_sessions::WillKeeping;
 use broker_core::engine::CommitOutcome;
 use broker_core::interest::SLICE_FILTERS_MAX;
 use broker_core::types::Millis;
@@ -58,6 +59,11 @@ pub(super) fn start<E: Environment>(parts: HubParts<E>) -> Hub<E> {
         workers: &parts.workers,
         counters: Arc::clone(&counters),
     });
+    if parts.has_cluster {
+        parts.meta.sessions().set_will_keeping(WillKeeping::Replicated);
+        lock(&core).meta = Some(parts.meta.clone());
+        spawn::<E>(parts.meta.clone().publish_orphans());
+    }
     let service = HubService { core: Arc::clone(&core) };
     parts.links.serve(FrameKind::HUB_FIRST..=wire::LAST, Arc::new(service));
     let enforced = lock(&core).enforcement.watch();
@@ -66,7 +72,7 @@ pub(super) fn start<E: Environment>(parts: HubParts<E>) -> Hub<E> {
         core,
         clock: parts.clock,
         meta: parts.meta,
-        has_cluster: parts.config.cluster.is_some(),
+        has_cluster: parts.has_cluster,
         queue: parts.queue,
         gate: parts.gate,
         readiness: Readiness::new(parts.config.partition_policy),
@@ -136,7 +142,7 @@ impl<E: Environment> HubTask<E> {
                     tokio::task::yield_now().await;
                 }
                 () = wake.notified() => {}
-                () = events.wait() => sessions::tell_workers(&self.core, events.take()),
+                () = events.wait() => sessions::tell_workers(&self.core, &self.meta, events.take()),
                 Ok(()) = leadership.changed() => self.look(),
                 Ok(()) = policy.changed() => {
                     let policy = policy.borrow_and_update().policy.clone();
@@ -258,7 +264,11 @@ impl<E: Environment> HubTask<E> {
         self.meta.set_enforced(enforced, verdict.gate == GateState::Open);
         self.gate.set(verdict.gate);
         lock(&self.core).set_alone(verdict.is_alone);
-        if verdict.is_alone != self.is_alone {
+        if verdict.is_alone != self.is_alone && self.has_cluster {
+            let keeping =
+                if verdict.is_alone { WillKeeping::CutOff } else { WillKeeping::Replicated };
+            self.meta.sessions().set_will_keeping(keeping);
+
             match verdict.is_alone {
                 true => tracing::warn!(
                     "no leader is heard: this broker serves what needs no quorum (partition_policy)"

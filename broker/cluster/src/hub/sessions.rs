@@ -3,7 +3,7 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
-use broker_core::durable_sessions::Drops;
+use broker_core::durable_sessions::{Drops, WillKeeping};
 use broker_core::engine::{Reach, SessionsOutcome};
 use bytes::Bytes;
 use openraft::AsyncRuntime;
@@ -46,13 +46,18 @@ pub(super) async fn outcome<E: Environment>(
     }
     if matches!(reach, Reach::AppliedHere | Reach::AppliedEverywhere) {
         // A client that comes back must not get its "online" ahead of its last connection's will.
-        meta.verdicts_applied().await;
+        meta.wills_passed().await;
     }
     SessionsOutcome::Applied(outcomes)
 }
 
 /// Tells the workers what applied entries ask of them.
-pub(super) fn tell_workers<E: Environment>(core: &Mutex<Core<E>>, news: SessionNews) {
+pub(super) fn tell_workers<E: Environment>(
+    core: &Mutex<Core<E>>,
+    meta: &MetaGroup<E>,
+    mut news: SessionNews,
+) {
+    meta.set_late_wills_aside(&mut news.live);
     let mut core = lock(core);
     if news.is_everything {
         core.tell_workers(|| ToWorker::SessionsReady { sessions: None });
@@ -69,6 +74,9 @@ pub(super) fn tell_workers<E: Environment>(core: &Mutex<Core<E>>, news: SessionN
         let messages = live.by_ref().take(LIVE_AT_ONCE).collect();
         core.answer(WorkerId(0), ToWorker::PublishLive(messages));
     }
+    if !news.echoes.is_empty() {
+        core.answer(WorkerId(0), ToWorker::Echo(news.echoes));
+    }
     for sender in news.routed {
         core.answer(WorkerId(0), ToWorker::Pace(sender));
     }
@@ -77,7 +85,7 @@ pub(super) fn tell_workers<E: Environment>(core: &Mutex<Core<E>>, news: SessionN
 /// Whether this node's copy of the state is as of some moment after it last heard a leader again.
 ///
 /// It is, once a batch that this process proposed since then is applied here. The first one also
-/// ends what an earlier process of this node left: sessions that count as connected here.
+/// ends what an earlier process of this node left: sessions that count as connected here, and wills.
 pub(super) struct Currency {
     is_wanted: bool,
     was_serving: bool,
@@ -99,8 +107,9 @@ impl Currency {
         meta: &MetaGroup<E>,
         clock: E::Clock,
     ) {
-        if is_serving && !self.was_serving && self.is_wanted {
-            let (sender, reached) = watch::channel(false);
+        let may_have_orphans = || meta.sessions().will_keeping() != WillKeeping::StandAlone;
+        if is_serving && !self.was_serving && (self.is_wanted || may_have_orphans()) {
+            let (sender, reached) = watch::channel(!self.is_wanted);
             self.reached = reached;
             spawn::<E>(announce_process(meta.clone(), clock, sender));
         }

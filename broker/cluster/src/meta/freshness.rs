@@ -34,10 +34,10 @@ use broker_process::sync::lock;
 
 /// Longest wait for a member to apply what is committed. One that is silent for longer counts as
 /// gone, as for the interest.
-const APPLIED_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const APPLIED_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long a copy counts from the moment as of which it is confirmed, in milliseconds.
-const VIEW_MILLIS_MAX: u64 = 800;
+pub(super) const VIEW_MILLIS_MAX: u64 = 800;
 
 /// Between two questions to the leader. Several may be lost before a copy counts no more.
 const ASK_PAUSE: Duration = Duration::from_millis(150);
@@ -290,7 +290,7 @@ impl<E: Environment> Views<E> {
         futures::future::join_all(all).await;
     }
 
-    async fn applied_by(&self, node: NodeId, log_index: u64, until: InstantOf<E>) {
+    pub(super) async fn applied_by(&self, node: NodeId, log_index: u64, until: InstantOf<E>) {
         if self.has_applied(node, log_index, until).await {
             return;
         }

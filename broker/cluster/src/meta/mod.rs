@@ -29,6 +29,7 @@ mod state_machine;
 mod status;
 mod type_config;
 mod upkeep;
+mod wills;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -43,6 +43,8 @@ pub(super) mod kind {
     /// `[u64 segment][u64 offset][bytes]`, answered with the bytes that the peer has of that segment.
     /// Since feature level 7.
     pub(in crate::meta) const SEGMENT: u8 = APPEND + 10;
+    /// Answered when the node's wills up to this index have reached its peers. Since feature level 7.
+    pub(in crate::meta) const ROUTED: u8 = APPEND + 12;
 }
 
 /// Content bytes of one part of a snapshot.

@@ -44,6 +44,7 @@ pub(super) struct RaftService<E: Environment> {
     pub(super) incoming: Arc<IncomingSnapshots<E>>,
     pub(super) heard: Heard<E>,
     pub(super) views: Views<E>,
+    pub(super) meta: super::MetaGroup<E>,
     pub(super) enforced: Arc<Enforced<E>>,
 }
 
@@ -76,6 +77,9 @@ impl<E: Environment> PeerHandler for RaftService<E> {
         }
         if kind == kind::ENFORCED {
             return self.enforced.answer(&body, replier);
+        }
+        if kind == kind::ROUTED {
+            return self.meta.answer_routed(&body, replier);
         }
         if kind == kind::CONFIRM {
             return self.views.answer_confirm(from, replier);

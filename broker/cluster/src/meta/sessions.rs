@@ -113,6 +113,7 @@ impl<E: Environment> SessionProposer<E> {
 pub struct SessionEvents {
     waiting: Mutex<SessionNews>,
     wake: Notify,
+    pub(super) transit: super::wills::Transit,
 }
 
 /// What the hub tells the workers. Bounded by the sessions whose clients are here, and by the wills of
@@ -125,6 +126,8 @@ pub struct SessionNews {
     pub live: Vec<LiveMessage>,
     /// To be dropped when a worker has routed these and all earlier messages.
     pub routed: Vec<oneshot::Sender<()>>,
+    /// To be dropped when the hub has also forwarded them.
+    pub echoes: Vec<oneshot::Sender<()>>,
     /// Messages that nobody got.
     pub drops: Drops,
     /// A snapshot has replaced the state: every session may have something to send.
@@ -153,6 +156,14 @@ impl SessionEvents {
     pub async fn routed(&self) {
         let (sender, dropped) = oneshot::channel();
         lock(&self.waiting).routed.push(sender);
+        self.wake.notify_one();
+        let _ = dropped.await;
+    }
+
+    /// As [`Self::routed`], and until those messages are on the links to the peers.
+    pub(super) async fn echo(&self) {
+        let (sender, dropped) = oneshot::channel();
+        lock(&self.waiting).echoes.push(sender);
         self.wake.notify_one();
         let _ = dropped.await;
     }
@@ -192,6 +203,10 @@ pub(super) struct AppliedIndex {
 }
 
 impl AppliedIndex {
+    pub(super) fn get(&self) -> u64 {
+        self.log_index.load(Ordering::Acquire)
+    }
+
     pub(super) fn set(&self, log_index: u64) {
         self.log_index.store(log_index, Ordering::Release);
         self.changed.notify_waiters();

@@ -188,6 +188,7 @@ impl<E: Environment> MetaGroup<E> {
             incoming: IncomingSnapshots::new(&self.machine),
             heard: self.heard.clone(),
             views: self.views.clone(),
+            meta: self.clone(),
             enforced: Arc::clone(&self.enforced),
         };
         let kinds = FrameKind::CONSENSUS_FIRST..=FrameKind::CONSENSUS_LAST;

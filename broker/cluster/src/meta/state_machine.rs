@@ -295,6 +295,7 @@ impl<E: Environment> StateMachine<E> {
                             self.events.sessions_ready(node, start, sessions);
                         }
                         Effect::Live { message } => {
+                            self.events.transit.note(log_index, &message);
                             if (message.node, message.start) == self.this {
                                 self.events.live(message);
                             }

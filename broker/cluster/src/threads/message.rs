@@ -80,6 +80,8 @@ pub struct InterestUpdateId(pub u64);
 /// From a worker to the hub.
 #[derive(Debug)]
 pub enum ToHub {
+    /// Answers [`ToWorker::Echo`]. The hub drops the senders.
+    Echo(Vec<oneshot::Sender<()>>),
     /// A connection wants a Client Identifier; answered by [`ToWorker::Claimed`].
     Claim {
         /// Who asks.
@@ -269,6 +271,10 @@ pub enum ToWorker {
     PublishLive(Vec<LiveMessage>),
     /// A rule or a bridge waits. The worker drops the sender when it would read from a publisher.
     Pace(oneshot::Sender<()>),
+    /// To be sent back as [`ToHub::Echo`], behind all messages that the worker has routed.
+    Echo(Vec<oneshot::Sender<()>>),
+    /// The broker stops: the worker sends its clients away, and goes on to route their wills.
+    Leave,
     /// Messages that the replicated state has dropped, by what this node proposed.
     SessionDrops(Drops),
     /// Values of the broker that have changed, for whoever is subscribed to them.

@@ -50,6 +50,8 @@ pub enum Feature {
     /// The leader answers each part of a broker's report of its clients. The two agree on it by the
     /// levels that they know.
     PacedReports,
+    /// The state holds the wills of sessions that are in a broker's memory.
+    KeptWills,
     /// A session's queue may be longer than the number of Packet Identifiers.
     LongQueues,
     /// Snapshots leave queued messages in segment files, and peers send each other those files.
@@ -74,6 +76,7 @@ impl Feature {
             Self::Feeds => 5,
             Self::Bans | Self::SingleRemovals | Self::RetainedAuthors | Self::Verdicts => 6,
             Self::PacedReports
+            | Self::KeptWills
             | Self::LongQueues
             | Self::Segments
             | Self::Broadcasts

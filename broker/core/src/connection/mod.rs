@@ -55,6 +55,8 @@ pub(crate) struct PendingConnect {
     pub(crate) given_username: Option<Arc<str>>,
     pub(crate) identity: Option<Identity>,
     pub(crate) session_present: bool,
+    /// CONNACK waits until the state has its will, or has dropped an earlier one.
+    pub(crate) awaits_will: bool,
     /// Authentication Data for CONNACK, after an exchange.
     pub(crate) authentication_data: Option<Box<[u8]>>,
 }
@@ -73,6 +75,18 @@ pub(crate) struct Will {
     /// Message Expiry Interval, which starts when the will is published.
     pub(crate) message_expiry_seconds: Option<u32>,
     pub(crate) delay_seconds: u32,
+    pub(crate) keeper: Keeper,
+}
+
+/// Who publishes the will of a session in memory.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Keeper {
+    /// The engine, which alone has it.
+    Engine,
+    /// Nobody yet: the state is asked to keep it, and CONNACK waits.
+    Asked,
+    /// The replicated state.
+    State,
 }
 
 /// How far a connection has come.

@@ -61,6 +61,8 @@ pub struct LiveMessage {
     pub audience: LiveAudience,
     /// The message.
     pub message: StoredMessage,
+    /// For a will: when the node proposed its publication.
+    pub will_at: Option<crate::types::Millis>,
 }
 
 /// Messages that were not kept or not published, for the counters of the node that proposed what led

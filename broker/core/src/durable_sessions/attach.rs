@@ -15,7 +15,7 @@ use crate::types::{Claim, ClientId, Millis};
 impl Applying<'_> {
     /// The newest claim that the session was held under, with this one; `None` where that is newer.
     /// What was proposed without a claim counts as new.
-    fn newest_claim(&self, client_id: &str, claim: Option<Claim>) -> Option<Claim> {
+    pub(super) fn newest_claim(&self, client_id: &str, claim: Option<Claim>) -> Option<Claim> {
         let shard = self.store.shard(client_id);
         let known = shard.get(client_id).map(|record| record.claim).unwrap_or_default();
         claim.map_or(Some(known), |claim| (claim >= known).then_some(claim))
@@ -66,6 +66,7 @@ impl Applying<'_> {
         } else {
             self.take_over(client_id);
         }
+        self.end_will(client_id, claim, false);
         self.control.attachments += 1;
         let attachment = self.control.attachments;
         let BatchOrigin { node, start, .. } = self.origin;

@@ -8,6 +8,7 @@ use super::index::{Index, Place};
 use super::sessions::Shard;
 use super::store::{SessionStore, Turns};
 use super::table::Records;
+use super::wills::Wills;
 use super::work::Garbage;
 use crate::feeds::FeedsState;
 
@@ -18,6 +19,7 @@ pub(crate) struct PreparedSessions {
     shards: Vec<Shard>,
     index: Index,
     feeds: FeedsState,
+    wills: Wills,
 }
 
 impl PreparedSessions {
@@ -27,6 +29,7 @@ impl PreparedSessions {
         records: Records,
         turns: Turns,
         feeds: FeedsState,
+        wills: Wills,
     ) -> Self {
         let (mut index, mut shards) = (Index::new(seed), Vec::new());
         for (number, mut table) in Arc::unwrap_or_clone(records.0).into_iter().enumerate() {
@@ -44,7 +47,7 @@ impl PreparedSessions {
                 group.last = Some(last);
             }
         }
-        Self { control, shards, index, feeds }
+        Self { control, shards, index, feeds, wills }
     }
 }
 
@@ -52,7 +55,7 @@ impl SessionStore {
     /// Replaces everything, and returns the earlier state. Whoever asks for routes meanwhile gets
     /// those of before.
     pub(crate) fn swap(&self, prepared: PreparedSessions) -> Garbage {
-        let PreparedSessions { mut control, mut shards, mut index, feeds } = prepared;
+        let PreparedSessions { mut control, mut shards, mut index, feeds, mut wills } = prepared;
         let mut current = self.control();
         let SessionTotals { operations, full, expired, .. } = current.totals;
         control.totals = SessionTotals { operations, full, expired, ..control.totals };
@@ -62,9 +65,10 @@ impl SessionStore {
             std::mem::swap(&mut *self.shard_at(number), shard);
         }
         std::mem::swap(&mut *self.write_index(), &mut index);
+        std::mem::swap(&mut *self.wills(), &mut wills);
         self.index_changed();
         drop(current);
         control.judge.take().into_iter().chain(control.keeper.take()).for_each(Waker::wake);
-        Box::new((control, shards, index, self.feeds().replace(feeds)))
+        Box::new((control, shards, index, wills, self.feeds().replace(feeds)))
     }
 }

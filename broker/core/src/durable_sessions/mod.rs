@@ -44,6 +44,7 @@ mod table;
 mod totals;
 mod undelivered;
 mod unjudged;
+mod wills;
 mod work;
 
 #[cfg(test)]
@@ -85,6 +86,7 @@ pub use store::{SessionStore, SessionView};
 pub use totals::ShardTotals;
 pub use undelivered::{Loss, UNDELIVERED_TOPIC, Undelivered};
 pub use unjudged::Unjudged;
+pub use wills::{KeepForm, WillKeeping, WillOperation};
 pub use work::{Aftermath, Garbage};
 
 use crate::types::ClientId;

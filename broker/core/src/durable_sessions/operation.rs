@@ -333,6 +333,8 @@ pub enum Operation<'a> {
         #[serde(borrow)]
         others: Vec<MessageForm<'a>>,
     },
+    /// A change of the wills of sessions in memory. With [`Feature::KeptWills`].
+    Will(#[serde(borrow)] super::WillOperation<'a>),
 }
 
 /// A message of QoS 1 or 2 for sessions and feeds. One commit gives it to both.

@@ -57,6 +57,7 @@ impl SessionStore {
             Some((MessagePlace::Will, will.message))
         });
         let mut found: Found = wills.collect();
+        found.extend(self.wills_of(person).into_iter().map(|(.., it)| (MessagePlace::Will, it)));
         let delayed = self.control().delayed.clone();
         for (_, _, held) in delayed.iter().filter(|(.., held)| held.is_of(person)) {
             found.push((MessagePlace::Delayed, Arc::clone(&held.message)));

@@ -277,7 +277,7 @@ impl Applying<'_> {
     /// Has this batch's node send a message to those who are not in the state.
     fn send_live(&mut self, audience: LiveAudience, message: &StoredMessage) {
         let (BatchOrigin { node, start, .. }, message) = (self.origin, message.clone());
-        self.applied.live.push(LiveMessage { node, start, audience, message });
+        self.applied.live.push(LiveMessage { node, start, audience, message, will_at: None });
     }
 
     /// A message for one session alone.
@@ -328,7 +328,9 @@ impl Applying<'_> {
             Some(seconds) => self.now.plus_seconds(seconds),
             None => Millis::NEVER,
         };
+        let earlier = self.applied.live.len();
         self.publish_due(Due { client_id, username, message: will.message, expires_at });
+        self.applied.live[earlier..].iter_mut().for_each(|live| live.will_at = Some(self.now));
     }
 
     /// Whether nobody's message gets to the topic, whatever the policy says: it is one of commands to

@@ -50,6 +50,8 @@ pub struct SessionStore {
     queued_bytes: AtomicU64,
     control: Mutex<Control>,
     pub(super) coverage: Mutex<Coverage>,
+    pub(super) wills: Mutex<super::wills::Wills>,
+    pub(super) will_keeping: Mutex<super::WillKeeping>,
     feeds: FeedStore,
     messages: Arc<dyn MessageStore>,
     is_disk_low: AtomicBool,
@@ -92,6 +94,8 @@ impl SessionStore {
             confirmed_until: AtomicU64::new(u64::MAX),
             control: Mutex::default(),
             coverage: Mutex::default(),
+            wills: Mutex::default(),
+            will_keeping: Mutex::default(),
             feeds: FeedStore::default(),
             messages,
             is_disk_low: AtomicBool::default(),
@@ -285,12 +289,13 @@ impl SessionStore {
         due.chain(self.control().delayed.next()).min()
     }
 
-    /// The processes that have sessions' clients or members of feeds, unless they are known to be gone.
+    /// The processes that have sessions' clients, wills or members of feeds, unless they are known to be gone.
     #[must_use]
     pub fn processes(&self) -> Vec<(NodeId, u64)> {
         let mut processes = self.feeds.processes();
         let control = self.control();
         processes.extend(control.held.keys().filter(|it| !control.sweeps.is_leaving(**it)));
+        processes.extend(self.wills().holders().map(|holder| (holder.node, holder.start)));
         processes.sort_unstable();
         processes.dedup();
         processes

@@ -174,11 +174,19 @@ impl Engine {
         if self.sessions.get(slot).is_some_and(|session| session.durable.is_some()) {
             self.begin_auto_subscriptions(now, slot, pending.session_present);
         } else {
+            pending.awaits_will = self.propose_will(id, slot);
             self.auto_subscribe(now, slot);
         }
-        // Its filters must be heard everywhere before the client is told that it is back.
-        let seq = self.router.interest_of(self.sessions.filters_of(slot));
+        let awaits_will = pending.awaits_will;
         self.connections.set_stage(id, Stage::Settling(pending));
+        if !awaits_will {
+            self.await_filters(now, id, slot);
+        }
+    }
+
+    /// Its filters must be heard everywhere before the client is told that it is back.
+    pub(super) fn await_filters(&mut self, now: Millis, id: ConnectionId, slot: SessionSlot) {
+        let seq = self.router.interest_of(self.sessions.filters_of(slot));
         if seq > self.router.confirmed() {
             self.wait_for(seq, Waiting::ConnAck { connection: id });
         } else {
@@ -253,7 +261,7 @@ impl Engine {
     pub(super) fn finish_connect(&mut self, now: Millis, id: ConnectionId) {
         let Some(connection) = self.connections.get(id) else { return };
         let session = connection.session;
-        if !matches!(connection.stage, Stage::Settling(_))
+        if !matches!(&connection.stage, Stage::Settling(pending) if !pending.awaits_will)
             || session.is_some_and(|session| self.sessions.awaits_rest(session))
         {
             return;

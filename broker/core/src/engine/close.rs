@@ -1,16 +1,17 @@
 //! Ends: of connections, of sessions, and the wills they leave.
 
+use super::durable::WillEnd;
 use super::events::disconnect_reason;
 use super::publish::Publisher;
 use super::reason::Fault;
 use super::{Effect, Engine, Profile};
 use crate::codec::packet::{Disconnect, Packet};
-use crate::connection::{Stage, Will, slot_of};
+use crate::connection::{Keeper, Stage, Will, slot_of};
 use crate::engine::parts::Registry;
 use crate::engine::trace::Source;
 use crate::session::{Delivery, Session, SessionSlot};
 use crate::topic::is_shared;
-use crate::types::{ConnectionId, Millis};
+use crate::types::{ConnectionId, Millis, QoS};
 
 /// What becomes of the Will Message. Spec: MQTT 5.0 section 3.1.2.5.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -108,8 +109,9 @@ impl Engine {
             return;
         }
         session.connection = None;
-        if fate == WillFate::Dropped {
-            session.will = None;
+        let is_unanswered = session.will.as_ref().is_some_and(|will| will.keeper == Keeper::Asked);
+        if fate == WillFate::Dropped || is_unanswered {
+            self.durable.drop_will(session);
         }
         if !session.is_persistent() {
             self.end_before_will(now, slot);
@@ -132,7 +134,9 @@ impl Engine {
         let Some(session) = self.sessions.get_mut(slot) else { return };
         if session.will_at <= now {
             session.will_at = Millis::NEVER;
-            if let Some(will) = session.will.take() {
+            if let Some(end) = WillEnd::due(session, false) {
+                self.end_will(now, end);
+            } else if let Some(will) = session.will.take() {
                 let authorizer = session.authorizer.clone();
                 let (id, username) = (session.client_id.clone(), session.identity.username.clone());
                 let names = (&id, username.as_deref());
@@ -174,7 +178,10 @@ impl Engine {
 
     /// The session is over: a pending will is published, and the claim can go.
     pub(super) fn end_session(&mut self, now: Millis, slot: SessionSlot) {
-        let Some(session) = self.dissolve(now, slot) else { return };
+        let Some(mut session) = self.dissolve(now, slot) else { return };
+        if let Some(end) = WillEnd::due(&mut session, true) {
+            return self.end_will(now, end);
+        }
         let Session { client_id, claim, will, authorizer, identity, .. } = session;
         if let Some(will) = will {
             let names = (&client_id, identity.username.as_deref());
@@ -194,7 +201,7 @@ impl Engine {
         Some(session)
     }
 
-    fn publish_will(
+    pub(super) fn publish_will(
         &mut self,
         now: Millis,
         will: &Will,
@@ -213,6 +220,10 @@ impl Engine {
             return;
         }
         publish.properties.message_expiry_seconds = will.message_expiry_seconds;
+        if will.keeper == Keeper::State {
+            // The log is out of reach, and what it took later could follow the client's next message.
+            (publish.qos, publish.retain) = (QoS::AtMostOnce, false);
+        }
         self.publish_due(now, &publish, publisher, source);
     }
 }

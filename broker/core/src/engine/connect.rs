@@ -122,6 +122,7 @@ impl Engine {
             given_username: connect.user_name.map(Arc::from),
             identity: None,
             session_present: false,
+            awaits_will: false,
             authentication_data: None,
         })
     }
@@ -371,5 +372,6 @@ fn will(
             max => Some(will.properties.message_expiry_seconds.unwrap_or(max).min(max)),
         },
         delay_seconds: will.properties.delay_seconds.unwrap_or(0),
+        keeper: crate::connection::Keeper::Engine,
     })))
 }

@@ -131,6 +131,8 @@ pub struct Limits {
     pub connect_timeout: u64,
     /// A client was refused, as there were as many durable sessions as there may be.
     pub durable_sessions: u64,
+    /// The cluster could not keep a will, so only its broker has it.
+    pub wills: u64,
     /// A message was given a shorter Message Expiry Interval than it asked for, or one at all.
     pub message_expiry: u64,
     /// A retained message is kept for less time than it asked for.
@@ -152,6 +154,7 @@ impl std::ops::Add for Limits {
             topic_alias: self.topic_alias + other.topic_alias,
             connect_timeout: self.connect_timeout + other.connect_timeout,
             durable_sessions: self.durable_sessions + other.durable_sessions,
+            wills: self.wills + other.wills,
             message_expiry: self.message_expiry + other.message_expiry,
             retained_expiry: self.retained_expiry + other.retained_expiry,
         }

@@ -86,7 +86,7 @@ impl Engine {
         let queue = session.queue.take_first(handover.joint.unwrap_or(usize::MAX));
         handover.given = Some(claim);
         handover.joint = handover.joint.map(|_| 0);
-        session.will = None;
+        self.durable.drop_will(session);
         session.will_at = Millis::NEVER;
         let whose = (slot, session.serial);
         let (in_flight, next_packet_id) =

@@ -7,6 +7,7 @@ use broker_admin_api::{MessagePlace, PersonRequest};
 use super::Engine;
 use super::close::WillFate;
 use super::reason::Fault;
+use crate::connection::Keeper;
 use crate::person::{Found, STEP_WORK, has_topic, is_user};
 use crate::session::SessionSlot;
 use crate::types::Millis;
@@ -27,7 +28,8 @@ impl Engine {
                 let all = session.in_flight.deliveries().chain(session.queue.iter());
                 found.extend(all.map(|one| (MessagePlace::Queued, Arc::clone(&one.message))));
                 let is_stored = session.durable.as_ref().is_some_and(|view| view.has_will);
-                let will = session.will.as_ref().filter(|_| !is_stored);
+                let will =
+                    session.will.as_ref().filter(|will| !is_stored && will.keeper != Keeper::State);
                 found.extend(will.map(|will| (MessagePlace::Will, Arc::new(will.message.clone()))));
             } else {
                 let messages = session.queue.iter().map(|one| &one.message);
@@ -67,7 +69,7 @@ impl Engine {
 
     fn end_without_will(&mut self, now: Millis, slot: SessionSlot) {
         let Some(session) = self.sessions.get_mut(slot) else { return };
-        session.will = None;
+        self.durable.drop_will(session);
         let lives_here = session.durable.is_none() && session.given_away().is_none();
         if let Some(connection) = session.connection.and_then(|at| self.connections.at(at)) {
             self.close(now, connection.id, Some(Fault::Administrator), WillFate::Dropped);

@@ -135,7 +135,7 @@ impl Engine {
         }
         if self.is_user_gone(slot, earlier) {
             if let Some(session) = self.sessions.get_mut(slot) {
-                session.will = None;
+                self.durable.drop_will(session);
             }
             self.end_session(now, slot);
             return;

@@ -37,7 +37,7 @@ impl Engine {
         {
             // Mosquitto's clients call their will off by coming back, unless it has no delay and nothing
             // of the session is gone on with.
-            session.will = None;
+            self.durable.drop_will(session);
         }
         // It ends with its connection, if it has one. A durable one is the state's: it ends where the
         // newer connection is attached and says so, not where this one, which may be late, is closed.

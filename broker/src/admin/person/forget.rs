@@ -70,6 +70,12 @@ async fn erase(
             Ok(Some(search::next_in_memory(number, next)))
         }
         PersonStep::Pending => {
+            let (store, person) = (context.meta.sessions(), Arc::clone(request));
+            for erasures in
+                tokio::task::spawn_blocking(move || store.will_erasures(&person)).await?
+            {
+                commit(context, erasures).await?;
+            }
             let topics = request.topics.iter().map(String::as_str).collect();
             let mut operation = Vec::new();
             let _ =

@@ -7,6 +7,7 @@ mod hasty;
 mod leaver;
 mod listener;
 mod packet;
+pub(crate) mod presence;
 mod probe;
 mod publisher;
 mod reader;

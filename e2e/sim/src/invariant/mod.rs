@@ -14,6 +14,7 @@ mod refused_is_not_delivered;
 mod removed_right_ends;
 mod retained_is_committed;
 mod session_expiry;
+mod wills;
 
 use crate::count::Tally;
 use crate::event::Event;
@@ -61,5 +62,6 @@ pub(crate) fn all(network: &Network, tally: &Tally) -> Vec<Box<dyn Invariant>> {
         Box::new(removed_right_ends::RemovedRightEnds::default()),
         Box::new(acknowledged_is_delivered::AcknowledgedIsDelivered),
         Box::new(retained_is_committed::RetainedIsCommitted),
+        Box::new(wills::Wills::new(tally.clone())),
     ]
 }

@@ -68,8 +68,9 @@ pub(crate) struct WorkerParts {
     pub(crate) history: History,
     pub(crate) policy: Arc<Policy>,
     pub(crate) retained: Arc<dyn RetainedSource>,
-    /// `None`: sessions are in memory.
-    pub(crate) sessions: Option<Arc<SessionStore>>,
+    pub(crate) sessions: Arc<SessionStore>,
+    /// Whether the clients' sessions stay in the engine.
+    pub(crate) is_in_memory: bool,
     pub(crate) hub: mpsc::Sender<ToHub>,
     pub(crate) workers: Arc<[WorkerHandle]>,
     pub(crate) inbox: mpsc::Receiver<ToWorker>,
@@ -110,9 +111,9 @@ pub(crate) fn start(mut parts: WorkerParts) {
         ..EngineConfig::default()
     };
     let engine = Engine::new(config, Arc::clone(&parts.policy), Arc::clone(&parts.retained));
-    let mut engine = match &parts.sessions {
-        Some(sessions) => engine.with_durable_sessions(Arc::clone(sessions)),
-        None => engine,
+    let mut engine = match parts.is_in_memory {
+        false => engine.with_durable_sessions(Arc::clone(&parts.sessions)),
+        true => engine.with_feeds_only(Arc::clone(&parts.sessions)),
     };
     engine.set_gate(gate_of(&parts.policy));
     let worker = Worker {
@@ -228,7 +229,9 @@ impl Worker {
             ToWorker::Drain { clients_per_second, .. } => {
                 self.drains_at = (clients_per_second > 0).then(instant);
             }
+            ToWorker::Echo(senders) => self.tell_hub(ToHub::Echo(senders)),
             ToWorker::Accept(_)
+            | ToWorker::Leave
             | ToWorker::Listeners(_)
             | ToWorker::Pace(_)
             | ToWorker::Sys(_)

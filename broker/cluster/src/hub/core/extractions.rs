@@ -26,6 +26,28 @@ impl<E: Environment> Core<E> {
         self.extractions.insert(worker.0, VecDeque::new());
         spawn::<E>(take_all(self.myself.clone(), worker, extraction));
     }
+
+    /// The same for a connection with a kept will. That takes a commit, which the others don't wait for.
+    pub(super) fn await_will(
+        &self,
+        (ticket, session): Extraction,
+        will: impl Future<Output = ()> + Send + 'static,
+    ) {
+        let core = self.myself.clone();
+        spawn::<E>(async move {
+            let session = session.await.ok().flatten();
+            will.await;
+            if let Some(core) = core.upgrade() {
+                lock(&core).extracted(ticket, session);
+            }
+        });
+    }
+
+    fn extracted(&mut self, ticket: Ticket, session: Option<Session>) {
+        self.claims.extracted(ticket, session);
+        let now = self.clock.now();
+        self.carry_out(now);
+    }
 }
 
 async fn take_all<E: Environment>(
@@ -39,9 +61,7 @@ async fn take_all<E: Environment>(
         let session = gathered(session).await.ok().flatten();
         let Some(core) = core.upgrade() else { return };
         let mut core = lock(&core);
-        core.claims.extracted(ticket, session);
-        let now = core.clock.now();
-        core.carry_out(now);
+        core.extracted(ticket, session);
         next = core.extractions.get_mut(&worker.0).and_then(VecDeque::pop_front);
         if next.is_none() {
             core.extractions.remove(&worker.0);

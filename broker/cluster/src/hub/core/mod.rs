@@ -29,7 +29,7 @@ use super::outbox::Outbox;
 use super::peers::Carrier;
 use super::peers::Departures;
 use super::wire::{self, PeerMessage, RestFrame, Session};
-use crate::meta::Leadership;
+use crate::meta::{Leadership, MetaGroup};
 use crate::threads::{InterestUpdateId, ToHub, ToWorker, WORKERS_MAX, WorkerHandle, WorkerId};
 use crate::{Environment, Process, WallClock, spawn};
 use rests::{RestHolder, Rests};
@@ -42,6 +42,8 @@ pub(super) struct Core<E: Environment = Process> {
     carrier: Box<dyn Carrier>,
     outboxes: Vec<Outbox>,
     claims: NodeClaims<Session>,
+    /// Where the cluster keeps wills; `None` for a broker that stands alone.
+    pub(super) meta: Option<MetaGroup<E>>,
     /// While this node leads.
     arbiter: Option<Arbiter>,
     /// The tables of its former arbiters, until they are freed.
@@ -99,6 +101,7 @@ impl<E: Environment> Core<E> {
                 carrier: parts.carrier,
                 outboxes: parts.workers.iter().map(Outbox::new).collect(),
                 claims: NodeClaims::new(now, parts.this, RequestId(first)),
+                meta: None,
                 arbiter: None,
                 retired: Vec::new(),
                 last_grant: Arbiter::first_seq(parts.start),
@@ -158,6 +161,7 @@ impl<E: Environment> Core<E> {
             ToHub::PolicyEnforced { worker, serial } => {
                 self.enforcement.enforced(worker, serial);
             }
+            ToHub::Echo(senders) => drop(senders),
             ToHub::Propose { .. } | ToHub::ProposeSessions { .. } => {
                 debug_assert!(false, "proposals go to the meta group");
             }
@@ -351,10 +355,14 @@ impl<E: Environment> Core<E> {
                 if !clean_start {
                     self.rests.note(now, claim, RestHolder::Worker(WorkerId(worker.0)));
                 }
+                let will = self.meta.as_ref().and_then(|it| it.will_taken_over(&client_id, claim));
                 let (reply, session) = oneshot::channel();
                 let message = ToWorker::TakeOver { client_id, claim, clean_start, reply };
                 self.tell_worker(usize::from(worker.0), message);
-                self.await_session(worker, (ticket, session));
+                match will {
+                    Some(will) => self.await_will((ticket, session), will),
+                    None => self.await_session(worker, (ticket, session)),
+                }
             }
             NodeAction::Answer { place, client_id: _, answer } => {
                 let outcome = match answer {

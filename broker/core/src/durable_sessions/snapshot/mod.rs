@@ -6,7 +6,8 @@
 //! message by its place among all of them.
 //! Behind the sessions stand the delayed messages: `[u64 last number][u64 messages]`, then per
 //! message `[u32 length][message]`. What has a length in front is postcard. From feature level 5 on, the
-//! feeds follow (`feeds.rs`), and from level 7 on `[u32 length][broadcasts][u32 length][sweeps]`.
+//! feeds follow (`feeds.rs`), and from level 7 on `[u32 length][broadcasts][u32 length][sweeps]` and the
+//! kept wills (`wills/table.rs`).
 //!
 //! With links, a session has no messages in front and an empty queue. Its queue follows it (`linked.rs`).
 
@@ -41,6 +42,7 @@ pub struct SessionsSnapshot {
     broadcasts: Broadcasts,
     sweeps: Sweeps,
     feeds: FeedsState,
+    wills: super::wills::Wills,
 }
 
 impl SessionStore {
@@ -67,16 +69,17 @@ impl SessionStore {
             broadcasts,
             sweeps: control.sweeps.clone(),
             feeds,
+            wills: self.wills().clone(),
         }
     }
 
     /// Builds what [`Self::swap`] needs. It takes long, and locks no session.
     pub(crate) fn prepare(&self, snapshot: SessionsSnapshot) -> PreparedSessions {
         let ControlForm { attachments, proposers, turns } = snapshot.control;
-        let SessionsSnapshot { records, delayed, broadcasts, sweeps, feeds, .. } = snapshot;
+        let SessionsSnapshot { records, delayed, broadcasts, sweeps, feeds, wills, .. } = snapshot;
         let control =
             Control { attachments, proposers, delayed, broadcasts, sweeps, ..Control::default() };
-        PreparedSessions::new(self.seed, control, records, turns, feeds)
+        PreparedSessions::new(self.seed, control, records, turns, feeds, wills)
     }
 
     /// Replaces everything by a snapshot's.

@@ -59,6 +59,10 @@ impl SessionsSnapshot {
             true => reader.take_part()?,
             false => Default::default(),
         };
-        Some(Self { control, records, delayed, broadcasts, sweeps, feeds })
+        let wills = match Feature::KeptWills.is_in(feature_level) {
+            true => crate::durable_sessions::wills::Wills::read(reader)?,
+            false => Default::default(),
+        };
+        Some(Self { control, records, delayed, broadcasts, sweeps, feeds, wills })
     }
 }

@@ -283,7 +283,7 @@ impl DurablePart {
 impl EngineConfig {
     /// The will under the topic that the configuration puts in place of the client's own; none where
     /// the topic is that of a delayed message, as a will has a delay of its own.
-    fn will_of(&self, will: Option<&Will>) -> Option<Will> {
+    pub(super) fn will_of(&self, will: Option<&Will>) -> Option<Will> {
         let will = will?;
         let publish = will.message.publish()?;
         let other = self.rewritten_topic(publish.topic);
@@ -319,7 +319,7 @@ impl Connections {
 }
 
 /// Why a client whose session is not begun, or not ended, has to come again.
-const fn not_attached(verdict: Verdict) -> ReasonCode {
+pub(super) const fn not_attached(verdict: Verdict) -> ReasonCode {
     match verdict {
         Verdict::Full => ReasonCode::QuotaExceeded,
         // A newer connection of the client has had it.
@@ -328,7 +328,7 @@ const fn not_attached(verdict: Verdict) -> ReasonCode {
     }
 }
 
-fn will_form(will: &Will) -> WillForm<'_> {
+pub(super) fn will_form(will: &Will) -> WillForm<'_> {
     WillForm {
         message: MessageForm::of(&will.message),
         message_expiry_seconds: will.message_expiry_seconds,

@@ -84,16 +84,21 @@ pub(super) struct Lost {
     /// Sessions that are to go on with retained messages. Bounded by the messages that may be on
     /// their way into each.
     searching: Vec<(SessionSlot, u32)>,
+    /// Bounded by the kept wills, and a fixed number beyond.
+    pub(super) wills: BTreeMap<Claim, super::WillEnd>,
     again_at: Option<Millis>,
 }
 
 impl Lost {
     #[cfg(test)]
     pub(super) fn is_empty(&self) -> bool {
-        self.ends.is_empty() && self.begun.is_empty() && self.searching.is_empty()
+        self.ends.is_empty()
+            && self.begun.is_empty()
+            && self.searching.is_empty()
+            && self.wills.is_empty()
     }
 
-    fn again(&mut self, now: Millis) {
+    pub(super) fn again(&mut self, now: Millis) {
         self.again_at.get_or_insert(now.plus(AGAIN_MILLIS));
     }
 }
@@ -122,8 +127,12 @@ impl Engine {
             one.step = Step::Asked;
             looks.push((client_id.clone(), one.claim));
         }
-        if ends.len() == AGAIN_MAX || looks.len() == AGAIN_MAX {
+        let wills: Vec<_> = std::iter::from_fn(|| lost.wills.pop_first()).take(AGAIN_MAX).collect();
+        if [ends.len(), looks.len(), wills.len()].contains(&AGAIN_MAX) {
             lost.again(now);
+        }
+        for (_, end) in wills {
+            self.end_will(now, end);
         }
         for end in ends {
             self.proposals().propose_end(end);
@@ -223,7 +232,7 @@ impl Proposals<'_> {
 impl DurablePart {
     /// When what the log has lost is to be proposed again.
     pub(in crate::engine) fn next_lost(&self) -> Option<Millis> {
-        self.get().and_then(|durable| durable.lost.again_at)
+        self.proposer().and_then(|durable| durable.lost.again_at)
     }
 
     /// The end is known to the state, or lost.

@@ -3,7 +3,8 @@
 //! The replicated state has the session; the engine has its connection. What a pass leads to is
 //! gathered into batches of operations, each proposed as one command; answers wait for what became
 //! of it. Files: `attach` and `subscribe` for what begins, `inbound` for messages from clients,
-//! `outbound` for messages to them, `lost` for what is proposed again, `feeds` for rules and bridges.
+//! `outbound` for messages to them, `lost` for what is proposed again, `feeds` for rules and bridges,
+//! `wills` for the wills of sessions in memory.
 
 mod attach;
 mod feeds;
@@ -13,6 +14,7 @@ mod lost;
 mod outbound;
 mod settle;
 mod subscribe;
+mod wills;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -20,6 +22,7 @@ use std::sync::Arc;
 pub(super) use for_state::ForState;
 pub(super) use inbound::{Proposed, Published};
 pub(super) use settle::Wait;
+pub(super) use wills::WillEnd;
 
 use super::{DropReason, Effect, Engine, ProposalId};
 use crate::durable_sessions::{Operation, Outbound, SessionStore};
@@ -59,6 +62,8 @@ pub(super) struct Durable {
     store: Arc<SessionStore>,
     /// False where the state keeps only feeds, and the clients' sessions stay in memory.
     keeps_sessions: bool,
+    /// See [`Engine::leave_wills`].
+    leaves_wills: bool,
     feeding: feeds::Feeding,
     /// The worker's number, as the state knows it.
     worker: u8,
@@ -133,6 +138,7 @@ impl Engine {
         self.durable = DurablePart(Some(Box::new(Durable {
             store,
             keeps_sessions: true,
+            leaves_wills: false,
             feeding: feeds::Feeding::default(),
             worker: self.config.worker,
             open: None,

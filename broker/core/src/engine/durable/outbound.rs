@@ -45,6 +45,7 @@ impl Engine {
         for slot in slots {
             let Some(session) = self.sessions.get_mut(slot) else { continue };
             let (Some(view), Some(durable)) = (&mut session.durable, self.durable.get()) else {
+                self.check_will(now, slot);
                 continue;
             };
             view.has_more = true;

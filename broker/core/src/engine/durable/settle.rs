@@ -29,6 +29,10 @@ pub(in crate::engine) enum Wait {
     Attach(Arrival),
     /// CONNACK of a client whose durable session is discarded.
     Discard(Arrival),
+    /// CONNACK of a client whose will is kept, or whose earlier one is called off.
+    Will(ConnectionId),
+    /// Nothing, but the end of a kept will is proposed until the state has it.
+    WillEnd(Box<super::WillEnd>),
     /// SUBACK.
     Subscribe(ConnectionId, Box<DurableSubscribe>),
     /// UNSUBACK.
@@ -116,6 +120,8 @@ impl Engine {
             Wait::Ack(proposal) => self.settle_publish(now, proposal, verdict),
             Wait::Attach(arrival) => self.attached(now, arrival, verdict),
             Wait::Discard(arrival) => self.discarded(now, arrival, verdict),
+            Wait::Will(connection) => self.will_answered(now, connection, verdict),
+            Wait::WillEnd(end) => self.will_ended(now, *end, verdict),
             Wait::Subscribe(connection, subscribe) => {
                 self.durable_subscribed(now, connection, *subscribe, verdict);
             }

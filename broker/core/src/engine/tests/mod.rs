@@ -24,6 +24,7 @@ mod gate;
 mod handover;
 mod hooks;
 mod inspect;
+mod kept_wills;
 mod limits;
 mod listener;
 mod malformed;

@@ -1,0 +1,197 @@
+//! Wills on their way from the log to subscribers that are not in the state (ADR 21).
+//!
+//! The node that proposed a will's publication routes it. The client's next message may come from another
+//! node, so its CONNACK waits until the will has reached every broker.
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use broker_core::cluster_state::Feature;
+use broker_core::durable_sessions::{LiveAudience, LiveMessage, Operation, WillOperation};
+use broker_core::types::{Claim, ClientId, NodeId};
+use futures::future::join_all;
+use openraft::async_runtime::WatchReceiver;
+use openraft::{AsyncRuntime, Instant};
+use tokio::sync::watch;
+
+use super::MetaGroup;
+use super::freshness::{APPLIED_TIMEOUT, VIEW_MILLIS_MAX, numbers};
+use super::network::kind;
+use super::proposals::InstantOf;
+use crate::environment::{Environment, PeerLinks, spawn};
+use crate::replier::Replier;
+use broker_process::sync::lock;
+
+/// Longest wait for wills to reach all brokers. A silent link ends earlier, with what is on it.
+const ROUTED_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Longest wait of a take-over for the old connection's will. The other node waits for three seconds.
+const TAKE_OVER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Between two looks for wills whose broker has gone.
+const ORPHANS_PAUSE: Duration = Duration::from_millis(250);
+
+/// Between two looks of a broker that stops.
+const STOP_PAUSE: Duration = Duration::from_millis(10);
+
+/// The wills that may be on their way.
+#[derive(Debug, Default)]
+pub(super) struct Transit {
+    /// For each node that may still route one, the last entry that gave it one.
+    routers: Mutex<BTreeMap<NodeId, u64>>,
+    /// Has a receiver while late wills wait here.
+    late: watch::Sender<()>,
+}
+
+impl Transit {
+    /// Notes a message of an applied entry, unless it is a rule's or a bridge's. A will that has waited
+    /// for a verdict can't be told from a delayed message.
+    pub(super) fn note(&self, log_index: u64, live: &LiveMessage) {
+        if client_of(live).is_some_and(|client_id| !client_id.starts_with('\0')) {
+            lock(&self.routers).insert(live.node, log_index);
+        }
+    }
+}
+
+fn client_of(live: &LiveMessage) -> Option<&str> {
+    match &live.audience {
+        LiveAudience::Others { client_id, .. } => Some(client_id.as_str()),
+        LiveAudience::Group(_) => None,
+    }
+}
+
+impl<E: Environment> MetaGroup<E> {
+    /// Waits until the wills of all entries that are applied here have their verdicts and have reached
+    /// every broker. Without such wills it doesn't wait.
+    pub async fn wills_passed(&self) {
+        self.verdicts_applied().await;
+        let events = self.session_events();
+        let routers = lock(&events.transit.routers).clone();
+        if routers.is_empty() || !self.sessions().has_feature(Feature::KeptWills) {
+            return;
+        }
+        let log_index = self.machine.applied().get();
+        join_all(routers.keys().map(|node| self.routed_by(*node, log_index))).await;
+        lock(&events.transit.routers).retain(|node, last| routers.get(node) != Some(last));
+    }
+
+    async fn routed_by(&self, node: NodeId, log_index: u64) {
+        if node == self.node_id() {
+            return self.routed_here(log_index).await;
+        }
+        let until = InstantOf::<E>::now() + APPLIED_TIMEOUT;
+        let asked = self.links.request(node, kind::ROUTED, &log_index.to_le_bytes());
+        if let Ok(Err(_)) = E::Runtime::timeout(ROUTED_TIMEOUT, asked).await {
+            // After this, whatever the node still routes counts as late there.
+            self.views.applied_by(node, log_index, until).await;
+        }
+    }
+
+    /// Waits until the peers have all wills that this node routes, up to an entry.
+    async fn routed_here(&self, log_index: u64) {
+        let events = self.session_events();
+        let routed = async {
+            self.applied_here(log_index).await;
+            // The hub sets late wills aside before it passes the echo on.
+            events.echo().await;
+            events.transit.late.closed().await;
+            // A link keeps its order, so any answer says that the earlier frames have arrived.
+            let ask = |node| self.links.request(node, kind::APPLIED, &[0; 8]);
+            join_all(self.links.live().into_iter().map(ask)).await;
+        };
+        let _ = E::Runtime::timeout(ROUTED_TIMEOUT, routed).await;
+    }
+
+    /// Answers [`kind::ROUTED`]: the index, in eight bytes.
+    pub(super) fn answer_routed(&self, body: &[u8], replier: Replier) {
+        let Some([log_index]) = numbers(body) else {
+            return replier.fail("an index has eight bytes: run the same version");
+        };
+        let meta = self.clone();
+        spawn::<E>(async move {
+            meta.routed_here(log_index).await;
+            replier.reply(&[]);
+        });
+    }
+
+    /// Takes out the wills that come so late that nobody may have waited for them: this node was cut off,
+    /// or frozen. They are routed when it has caught up, unless their clients are back.
+    pub(crate) fn set_late_wills_aside(&self, live: &mut Vec<LiveMessage>) {
+        let is_late = |live: &mut LiveMessage| {
+            live.will_at.is_some_and(|at| self.now().since(at) >= VIEW_MILLIS_MAX)
+                && self.node_of_client(live) != Some(self.node_id())
+        };
+        let late: Vec<LiveMessage> = live.extract_if(.., is_late).collect();
+        if late.is_empty() {
+            return;
+        }
+        let (meta, events) = (self.clone(), self.session_events());
+        let waiting = events.transit.late.subscribe();
+        spawn::<E>(async move {
+            meta.views.catch_up().await;
+            for will in late.into_iter().filter(|will| meta.node_of_client(will).is_none()) {
+                events.live(LiveMessage { will_at: None, ..will });
+            }
+            events.echo().await;
+            drop(waiting);
+        });
+    }
+
+    /// Where the client of a will is connected, as far as the state knows.
+    fn node_of_client(&self, will: &LiveMessage) -> Option<NodeId> {
+        let (client_id, store) = (client_of(will)?, self.sessions());
+        let kept = store.will_holding(client_id).map(|(holder, _)| holder.node);
+        kept.or_else(|| store.holding(client_id).map(|(holder, _)| holder.node))
+    }
+
+    /// If the state keeps a will of this node's for a client that is taken over under `claim`: a future
+    /// that waits for its end. The new connection would otherwise call it off. [MQTT-3.1.2-8]
+    pub(crate) fn will_taken_over(
+        &self,
+        client_id: &ClientId,
+        claim: Claim,
+    ) -> Option<impl Future<Output = ()> + Send + use<E>> {
+        let store = self.sessions();
+        let kept = store.will_holding(client_id.as_str());
+        kept.filter(|(holder, older)| holder.node == self.node_id() && *older < claim)?;
+        let (meta, client_id) = (self.clone(), client_id.clone());
+        Some(Box::pin(async move {
+            let ended = async {
+                let has_ended = || store.will_holding(client_id.as_str()) != kept;
+                meta.machine.applied().until(has_ended).await;
+                meta.wills_passed().await;
+            };
+            let _ = E::Runtime::timeout(TAKE_OVER_TIMEOUT, ended).await;
+        }))
+    }
+
+    /// For a broker that sends its clients away: waits until their wills have reached the others, or no
+    /// leader is heard.
+    pub async fn own_wills_ended(&self) {
+        while self.sessions().has_wills_of(self.node_id()) && self.status().hears_leader {
+            E::Runtime::sleep(STOP_PAUSE).await;
+        }
+        if lock(&self.session_events().transit.routers).contains_key(&self.node_id()) {
+            self.routed_here(0).await;
+        }
+    }
+
+    /// Publishes the wills whose brokers have gone, whenever this node leads. A slice waits until the last
+    /// one has passed, so that no queue on the way overflows.
+    pub(crate) async fn publish_orphans(self) {
+        let mut operation = Vec::new();
+        let _ = Operation::Will(WillOperation::PublishOrphans).encode(&mut operation);
+        while self.raft.metrics().borrow_watched().running_state.is_ok() {
+            if self.sessions().has_orphaned_wills()
+                && self.raft.is_leader()
+                && let Ok(slice) = self.propose_sessions(self.now(), operation.clone().into()).await
+            {
+                self.applied_here(slice.log_index).await;
+                self.wills_passed().await;
+            } else {
+                E::Runtime::sleep(ORPHANS_PAUSE).await;
+            }
+        }
+    }
+}

@@ -1,0 +1,211 @@
+//! The will of a session in memory goes to the replicated state, and ends there (ADR 21).
+//!
+//! The engine still decides when a will is due or dropped. The state publishes it.
+
+use std::sync::Arc;
+
+use broker_policy::Authorizer;
+
+use super::attach::{not_attached, will_form};
+use super::lost::is_lost;
+use super::settle::Verdict;
+use super::{DurablePart, Reach, Wait};
+use crate::cluster_state::Feature;
+use crate::codec::ReasonCode;
+use crate::connection::{Keeper, Stage, Will};
+use crate::durable_sessions::{KeepForm, Operation, WillKeeping, WillOperation};
+use crate::engine::close::WillFate;
+use crate::engine::publish::Publisher;
+use crate::engine::{Claim, Effect, Engine};
+use crate::session::{Session, SessionSlot};
+use crate::types::{ClientId, ConnectionId, Millis};
+
+/// Lost ends beyond which only those of wills in this node's copy of the state are proposed again.
+const UNCLEAR_ENDS_MAX: usize = 65_536;
+
+/// The end of a kept will. It is proposed until the state has it.
+#[derive(Debug)]
+pub(in crate::engine) struct WillEnd {
+    client_id: ClientId,
+    claim: Claim,
+    /// `None` if the will is dropped.
+    due: Option<Due>,
+    /// The claim is held until the first answer. A client that returns at once then has to take it over,
+    /// which waits for the will.
+    holds_claim: bool,
+}
+
+/// What the engine needs to publish the will without a quorum.
+#[derive(Debug)]
+struct Due {
+    will: Box<Will>,
+    authorizer: Authorizer,
+    username: Option<Arc<str>>,
+}
+
+impl WillEnd {
+    /// Takes the session's will, if it is the state's to publish.
+    pub(in crate::engine) fn due(session: &mut Session, holds_claim: bool) -> Option<Self> {
+        let will = session.will.take_if(|will| will.keeper != Keeper::Engine)?;
+        let (authorizer, username) =
+            (session.authorizer.clone(), session.identity.username.clone());
+        let due = Some(Due { will, authorizer, username });
+        Some(Self { due, holds_claim, ..Self::dropped(session) })
+    }
+
+    fn dropped(session: &Session) -> Self {
+        let (client_id, claim) = (session.client_id.clone(), session.claim);
+        Self { client_id, claim, due: None, holds_claim: false }
+    }
+}
+
+impl Engine {
+    /// The engine is about to end, and couldn't deliver a will any more. The leader publishes those that
+    /// fall due from now on.
+    pub fn leave_wills(&mut self) {
+        if let Some(durable) = self.durable.get_mut() {
+            durable.leaves_wills = true;
+        }
+    }
+
+    /// Gives a new session's will to the state, and calls off that of an earlier connection. True if
+    /// CONNACK has to wait for that.
+    pub(in crate::engine) fn propose_will(&mut self, id: ConnectionId, slot: SessionSlot) -> bool {
+        let (Some(durable), Some(session)) = (self.durable.proposer(), self.sessions.get_mut(slot))
+        else {
+            return false;
+        };
+        let (store, worker, keeping) =
+            (&durable.store, durable.worker, durable.store.will_keeping());
+        if keeping == WillKeeping::StandAlone || !store.has_feature(Feature::KeptWills) {
+            return false;
+        }
+        let (client_id, claim) = (session.client_id.as_str(), session.claim);
+        let will = self.config.will_of(session.will.as_deref());
+        if keeping == WillKeeping::CutOff || store.is_disk_low() {
+            self.counters.limits.wills += u64::from(will.is_some());
+            // A claim that was granted without the leader is below all others.
+            let is_earlier = |kept: &Claim| keeping == WillKeeping::CutOff || *kept < claim;
+            if let Some(claim) = store.will_holding(client_id).map(|it| it.1).filter(is_earlier) {
+                self.durable.propose_will_end(WillEnd { claim, ..WillEnd::dropped(session) });
+            }
+            return false;
+        }
+        let operation = match (&will, &mut session.will) {
+            (Some(will), Some(own)) => {
+                own.keeper = Keeper::Asked;
+                let (username, will) = (session.identity.username.as_deref(), will_form(will));
+                let bytes_max = self.config.sessions.within(None).queued_bytes_total_max;
+                WillOperation::Keep(KeepForm {
+                    client_id,
+                    username,
+                    claim,
+                    worker,
+                    bytes_max,
+                    will,
+                })
+            }
+            _ if store.will_holding(client_id).is_none() => return false,
+            _ => WillOperation::End { client_id, claim, is_published: false },
+        };
+        self.durable.push_operation(
+            &Operation::Will(operation),
+            Wait::Will(id),
+            Reach::AppliedHere,
+        );
+        true
+    }
+
+    /// The state has answered [`Self::propose_will`].
+    pub(super) fn will_answered(&mut self, now: Millis, id: ConnectionId, verdict: Verdict) {
+        let Some(connection) = self.connections.get_mut(id) else { return };
+        let (Stage::Settling(pending), Some(slot)) = (&mut connection.stage, connection.session)
+        else {
+            return;
+        };
+        pending.awaits_will = false;
+        let keeper = match verdict {
+            Verdict::Done => Keeper::State,
+            Verdict::Full => Keeper::Engine,
+            _ => return self.refuse_connect(now, id, not_attached(verdict)),
+        };
+        self.counters.limits.wills += u64::from(verdict == Verdict::Full);
+        let will = self.sessions.get_mut(slot).and_then(|session| session.will.as_mut());
+        if let Some(will) = will.filter(|will| will.keeper == Keeper::Asked) {
+            will.keeper = keeper;
+        }
+        self.check_will(now, slot);
+        self.await_filters(now, id, slot);
+    }
+
+    /// Closes a connection whose will the state has no longer. Subscribers may take its client for gone,
+    /// so it has to connect and announce itself again.
+    pub(super) fn check_will(&mut self, now: Millis, slot: SessionSlot) {
+        let (Some(durable), Some(session)) = (self.durable.proposer(), self.sessions.get(slot))
+        else {
+            return;
+        };
+        if session.will.as_ref().is_none_or(|will| will.keeper != Keeper::State) {
+            return;
+        }
+        let reason_code = match durable.store.will_holding(session.client_id.as_str()) {
+            Some((_, claim)) if claim == session.claim => return,
+            Some(_) => ReasonCode::SessionTakenOver,
+            None => ReasonCode::ServerBusy,
+        };
+        if let Some(connection) = session.connection.and_then(|at| self.connections.at(at)) {
+            self.close(now, connection.id, Some(reason_code.into()), WillFate::Dropped);
+        }
+    }
+
+    /// Has the state end a will. A broker that serves without a quorum tells those that it reaches itself.
+    pub(in crate::engine) fn end_will(&mut self, now: Millis, mut end: WillEnd) {
+        let Some(durable) = self.durable.proposer() else { return };
+        if durable.leaves_wills && end.due.is_some() {
+            return;
+        }
+        if let Some(due) = end.due.take_if(|_| durable.store.will_keeping() == WillKeeping::CutOff)
+        {
+            let (publisher, username) = (Publisher::gone(&end.client_id), due.username.as_deref());
+            self.publish_will(
+                now,
+                &due.will,
+                &due.authorizer,
+                publisher,
+                (&end.client_id, username),
+            );
+        }
+        self.durable.propose_will_end(end);
+    }
+
+    /// The end is known to the state, or lost.
+    pub(super) fn will_ended(&mut self, now: Millis, mut end: WillEnd, verdict: Verdict) {
+        if std::mem::take(&mut end.holds_claim) {
+            self.effects
+                .push(Effect::Release { client_id: end.client_id.clone(), claim: end.claim });
+        }
+        let Some(durable) = self.durable.get_mut().filter(|_| is_lost(verdict)) else { return };
+        let kept = durable.store.will_holding(end.client_id.as_str());
+        if durable.lost.wills.len() < UNCLEAR_ENDS_MAX || kept.is_some_and(|it| it.1 == end.claim) {
+            durable.lost.wills.insert(end.claim, end);
+            durable.lost.again(now);
+        }
+    }
+}
+
+impl DurablePart {
+    /// The session's will is not to be published.
+    pub(in crate::engine) fn drop_will(&mut self, session: &mut Session) {
+        if session.will.take().is_some_and(|will| will.keeper != Keeper::Engine) {
+            self.propose_will_end(WillEnd::dropped(session));
+        }
+    }
+
+    fn propose_will_end(&mut self, end: WillEnd) {
+        let (client_id, claim, is_published) =
+            (end.client_id.clone(), end.claim, end.due.is_some());
+        let operation = WillOperation::End { client_id: client_id.as_str(), claim, is_published };
+        let wait = Wait::WillEnd(Box::new(end));
+        self.push_operation(&Operation::Will(operation), wait, Reach::Committed);
+    }
+}

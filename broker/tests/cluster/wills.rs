@@ -1,0 +1,109 @@
+//! The wills of sessions that end with their connection, when their broker dies, stops or is frozen.
+
+use std::collections::BTreeSet;
+
+use broker_config::Durability;
+use mqtt_client::{Message, Options, QoS, Session};
+
+use crate::support::broker::Broker;
+use crate::support::client::{CONNACK, Client, PUBACK, connect_with, delayed_will, publish_qos1};
+use crate::support::eventually;
+
+const KEPT: &str = r#"kept_wills{unit="messages"}"#;
+
+/// Three brokers, led by the first, and a subscriber at the last.
+fn watched(durability: Durability) -> (Vec<Broker>, Client) {
+    let brokers = Broker::cluster_with(3, |raw| raw.durability = durability);
+    brokers.iter().for_each(|broker| broker.until_feature_level(7));
+    let watcher = watch(&brokers[2], "watcher", "status/#");
+    (brokers, watcher)
+}
+
+fn watch(broker: &Broker, client_id: &str, filter: &str) -> Client {
+    let mut watcher = broker.plain(client_id);
+    watcher.subscribe(filter, 0);
+    watcher
+}
+
+/// A client with the retained will `offline`.
+fn device(broker: &Broker, name: &str) -> Client {
+    let topic = format!("status/{name}");
+    let will = Message { retain: true, ..Message::new(&topic, b"offline", QoS::AtLeastOnce) };
+    let options = Options::new(name).login(Some("pump"), Some(b"secret")).session(Session::Clean);
+    let connect = connect_with(options.will(delayed_will(will, 0)));
+    eventually("the device is let in", || {
+        let mut client = Client::plain(broker.process.listener("plain"));
+        client.send(&connect);
+        client.receive().filter(|it| it.kind() == CONNACK && it.body[1] == 0).map(|_| client)
+    })
+}
+
+fn announced(broker: &Broker, name: &str) -> Client {
+    let mut client = device(broker, name);
+    client.send(&publish_qos1(&format!("status/{name}"), b"online", true));
+    client.expect(PUBACK);
+    client
+}
+
+fn status(name: &str, payload: &str) -> (String, Vec<u8>) {
+    (format!("status/{name}"), payload.into())
+}
+
+/// The first broker ends with its clients. Each will comes once, and is retained.
+fn all_wills_come(durability: Durability, end: impl FnOnce(&mut Broker)) {
+    let (mut brokers, mut watcher) = watched(durability);
+    let names: Vec<String> = (0..20).map(|number| number.to_string()).collect();
+    let _devices: Vec<Client> = names.iter().map(|name| device(&brokers[0], name)).collect();
+    device(&brokers[0], "polite").send(&[0xE0, 0]);
+    eventually("the goodbye is committed", || brokers[0].metric(KEPT) == 20);
+    end(&mut brokers[0]);
+    let wills: BTreeSet<_> = names.iter().map(|name| status(name, "offline")).collect();
+    assert_eq!(names.iter().map(|_| watcher.message()).collect::<BTreeSet<_>>(), wills);
+    let _last = announced(&brokers[1], "last");
+    assert_eq!(watcher.message(), status("last", "online"));
+    assert_eq!(watch(&brokers[1], "late", "status/7").message(), status("7", "offline"));
+}
+
+#[test]
+fn wills_come_when_the_leader_is_killed() {
+    all_wills_come(Durability::Quorum, |broker| broker.process.kill());
+}
+
+#[test]
+fn wills_come_when_a_broker_with_sessions_in_memory_restarts_at_once() {
+    all_wills_come(Durability::Memory, |broker| {
+        broker.process.kill();
+        broker.restart();
+    });
+}
+
+#[test]
+fn wills_come_when_a_broker_is_stopped() {
+    all_wills_come(Durability::Quorum, |broker| broker.process.signal("TERM"));
+}
+
+#[test]
+fn a_will_comes_before_the_message_of_the_connection_that_takes_over() {
+    let (brokers, mut watcher) = watched(Durability::Quorum);
+    let mut connections = vec![device(&brokers[1], "a")];
+    for number in [0, 0, 2, 1, 2, 0, 1, 1] {
+        connections.push(announced(&brokers[number], "a"));
+        let seen = [watcher.message(), watcher.message()];
+        assert_eq!(seen, [status("a", "offline"), status("a", "online")]);
+    }
+}
+
+#[test]
+fn a_frozen_broker_leaves_no_will_of_a_client_that_is_back_elsewhere() {
+    let (brokers, mut watcher) = watched(Durability::Quorum);
+    let old = ["back", "gone"].map(|name| device(&brokers[1], name));
+    brokers[1].process.signal("STOP");
+    let _back = announced(&brokers[0], "back");
+    assert_eq!(watcher.message(), status("back", "online"));
+    assert_eq!(watcher.message(), status("gone", "offline"));
+    brokers[1].process.signal("CONT");
+    old.into_iter().for_each(|mut client| client.until_closed());
+    let _last = announced(&brokers[1], "last");
+    assert_eq!(watcher.message(), status("last", "online"));
+    assert_eq!(watch(&brokers[1], "late", "status/back").message(), status("back", "online"));
+}
