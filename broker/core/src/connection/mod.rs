@@ -264,6 +264,8 @@ pub(crate) struct Connections {
     /// The clients' addresses and ports, by slot.
     addresses: Vec<Option<(IpAddr, u16)>>,
     generation: u32,
+    /// The slot at which [`Self::not_closing`] goes on.
+    drained_to: usize,
     pub(crate) touched: Vec<ConnectionId>,
     pub(crate) pool: BufferPool,
     /// `None` while nobody looks. They are here because every step of the engine can reach this.
@@ -374,9 +376,14 @@ impl Connections {
         })
     }
 
-    /// At most so many connections that are not about to be closed.
-    pub(crate) fn not_closing(&self, count_max: usize) -> Vec<ConnectionId> {
-        let open = self.slots.iter().filter(|(_, connection)| !connection.is_closing());
-        open.take(count_max).map(|(_, connection)| connection.id).collect()
+    /// At most so many connections that are not about to be closed. It goes on behind the last ones, so
+    /// a drain doesn't walk the emptied slots again and again.
+    pub(crate) fn not_closing(&mut self, count_max: usize) -> Vec<ConnectionId> {
+        let slots = (self.drained_to..self.slot_count()).chain(0..self.drained_to);
+        let all = slots.filter_map(|slot| self.slots.get(slot)).take(self.len());
+        let open = all.filter(|connection| !connection.is_closing()).take(count_max);
+        let ids: Vec<ConnectionId> = open.map(|connection| connection.id).collect();
+        self.drained_to = ids.last().map_or(0, |id| slot_of(*id) as usize);
+        ids
     }
 }

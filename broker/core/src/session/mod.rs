@@ -3,6 +3,7 @@
 //! Layer: above topics and messages, below the engine, which moves bytes between sessions and
 //! connections. Spec: MQTT 5.0 section 4.1.
 
+mod by_client_id;
 mod by_user;
 mod delivery;
 mod durable_view;

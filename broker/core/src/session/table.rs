@@ -1,18 +1,18 @@
 //! The sessions of an engine, by slot, user and Client Identifier. Pure.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeSet, HashSet};
 
 use broker_policy::Renewal;
 use slab::Slab;
 
+use super::by_client_id::ByClientId;
 use super::{ByUser, Session, SessionSlot, UserHash};
-use crate::types::ClientId;
 
 /// All sessions of an engine.
 #[derive(Debug, Default)]
 pub(crate) struct Sessions {
     slots: Slab<Session>,
-    by_client_id: HashMap<ClientId, SessionSlot>,
+    by_client_id: ByClientId,
     /// A session never changes its user.
     by_user: ByUser,
     serial: u32,
@@ -75,9 +75,7 @@ impl Sessions {
     /// The session keeps its slot, but another one may have its Client Identifier from now on.
     pub(crate) fn forget_name(&mut self, slot: SessionSlot) {
         let Some(session) = self.slots.get(slot as usize) else { return };
-        if self.by_client_id.get(&session.client_id) == Some(&slot) {
-            self.by_client_id.remove(&session.client_id);
-        }
+        self.by_client_id.remove(session.client_id.as_str(), slot);
     }
 
     pub(crate) fn slot_of(&self, client_id: &str) -> Option<SessionSlot> {

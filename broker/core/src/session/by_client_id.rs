@@ -1,0 +1,69 @@
+//! Finds a session by its Client Identifier. Pure.
+
+use std::collections::HashMap;
+use std::hash::BuildHasher;
+
+use foldhash::fast::FixedState;
+
+use super::SessionSlot;
+use crate::types::ClientId;
+
+/// A hash table moves all its entries when it grows, so there are many small ones.
+const TABLES: usize = 64;
+
+/// The slots of the sessions that have a name.
+#[derive(Debug)]
+pub(super) struct ByClientId {
+    tables: Box<[HashMap<ClientId, SessionSlot>]>,
+    len: usize,
+}
+
+impl Default for ByClientId {
+    fn default() -> Self {
+        Self { tables: (0..TABLES).map(|_| HashMap::new()).collect(), len: 0 }
+    }
+}
+
+fn table_of(client_id: &str) -> usize {
+    FixedState::default().hash_one(client_id) as usize % TABLES
+}
+
+impl ByClientId {
+    pub(super) const fn len(&self) -> usize {
+        self.len
+    }
+
+    pub(super) fn get(&self, client_id: &str) -> Option<&SessionSlot> {
+        self.tables[table_of(client_id)].get(client_id)
+    }
+
+    pub(super) fn insert(&mut self, client_id: ClientId, slot: SessionSlot) -> Option<SessionSlot> {
+        let earlier = self.tables[table_of(client_id.as_str())].insert(client_id, slot);
+        self.len += usize::from(earlier.is_none());
+        earlier
+    }
+
+    /// Removes the name if it is still this slot's.
+    pub(super) fn remove(&mut self, client_id: &str, slot: SessionSlot) {
+        let table = &mut self.tables[table_of(client_id)];
+        match table.remove_entry(client_id) {
+            Some((client_id, other)) if other != slot => _ = table.insert(client_id, other),
+            Some(_) => self.len -= 1,
+            None => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_table_that_grows_moves_a_small_part_of_the_fleet() {
+        let mut names = ByClientId::default();
+        for slot in 0..10_000 {
+            names.insert(ClientId::new(&format!("device-{slot}")), slot);
+        }
+        assert!(names.tables.iter().all(|table| table.len() < names.len() / 25));
+    }
+}
