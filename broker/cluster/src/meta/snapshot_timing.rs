@@ -158,8 +158,10 @@ pub(super) async fn make_snapshots<E: Environment>(
 fn room_needed<E: Environment>(machine: &StateMachine<E>, facts: &Facts) -> u64 {
     let (sessions, growth) = (machine.sessions(), facts.growth);
     let totals = sessions.totals();
-    let rest =
-        totals.delayed_bytes + totals.sessions * SESSION_BYTES + machine.retained().totals().bytes;
+    let rest = totals.delayed_bytes
+        + sessions.will_totals().1
+        + totals.sessions * SESSION_BYTES
+        + machine.retained().totals().bytes;
     let whole = rest + facts.queued_bytes + facts.queued_messages * RECORD_BYTES;
     let grown = growth.snapshot_bytes + growth.bytes;
     match sessions.has_feature(Feature::Segments) {
