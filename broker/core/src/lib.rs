@@ -20,6 +20,7 @@ pub mod person;
 pub mod retained;
 pub mod router;
 pub mod session;
+mod slots;
 mod sorted;
 pub mod stored;
 pub mod survey;

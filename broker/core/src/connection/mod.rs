@@ -13,8 +13,6 @@ mod topic_alias;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use slab::Slab;
-
 pub(crate) use asked::Asked;
 pub use asked::TopicAnswer;
 pub(crate) use exchange::{Exchange, ExchangeStep};
@@ -29,6 +27,7 @@ pub(crate) use topic_alias::TopicAliases;
 use crate::codec::ReasonCode;
 use crate::router::Message;
 use crate::session::SessionSlot;
+use crate::slots::Slots;
 use crate::tap::Taps;
 use crate::types::{ClientId, ConnectionId, Millis, ProtocolVersion};
 
@@ -260,7 +259,7 @@ pub(crate) struct Outlet<'a> {
 /// The connections of an engine.
 #[derive(Debug, Default)]
 pub(crate) struct Connections {
-    slots: Slab<Connection>,
+    slots: Slots<Connection>,
     /// The clients' addresses and ports, by slot.
     addresses: Vec<Option<(IpAddr, u16)>>,
     generation: u32,
@@ -282,13 +281,13 @@ pub(crate) const fn slot_of(id: ConnectionId) -> ConnectionSlot {
 impl Connections {
     pub(crate) fn open(&mut self, now: Millis, origin: ConnectionOrigin) -> ConnectionId {
         self.generation = self.generation.wrapping_add(1);
-        let entry = self.slots.vacant_entry();
-        let id = ConnectionId(u64::from(self.generation) << 32 | entry.key() as u64);
-        match self.addresses.get_mut(entry.key()) {
+        let slot = self.slots.vacant();
+        let id = ConnectionId(u64::from(self.generation) << 32 | slot as u64);
+        match self.addresses.get_mut(slot) {
             Some(earlier) => *earlier = None,
-            None => self.addresses.resize(entry.key() + 1, None),
+            None => self.addresses.resize(slot + 1, None),
         }
-        entry.insert(Connection::new(id, now, origin));
+        self.slots.insert(Connection::new(id, now, origin));
         id
     }
 

@@ -3,16 +3,16 @@
 use std::collections::{BTreeSet, HashSet};
 
 use broker_policy::Renewal;
-use slab::Slab;
 
 use super::by_client_id::ByClientId;
 use super::{ByUser, Session, SessionSlot, UserHash};
+use crate::slots::Slots;
 
 /// All sessions of an engine.
 #[derive(Debug, Default)]
 pub(crate) struct Sessions {
-    slots: Slab<Session>,
     by_client_id: ByClientId,
+    slots: Slots<Session>,
     /// A session never changes its user.
     by_user: ByUser,
     serial: u32,
@@ -35,8 +35,9 @@ impl Sessions {
     /// Adds a session; there must be none of its Client Identifier.
     pub(crate) fn insert(&mut self, session: Session) -> SessionSlot {
         let client_id = session.client_id.clone();
-        let slot = self.slots.insert(session) as SessionSlot;
-        self.by_user.insert(self.slots[slot as usize].identity.username.as_deref(), slot);
+        let slot = self.slots.vacant() as SessionSlot;
+        self.by_user.insert(session.identity.username.as_deref(), slot);
+        self.slots.insert(session);
         let earlier = self.by_client_id.insert(client_id, slot);
         debug_assert!(earlier.is_none(), "one session per client identifier");
         slot

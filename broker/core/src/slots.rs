@@ -1,0 +1,92 @@
+//! A table of large values by number, which grows by pages. Pure.
+//!
+//! A slab doubles: it copies all its values in one step, and leaves the old half to the allocator.
+
+const PAGE_SLOTS: usize = 64;
+
+/// Values in numbered slots. The slot that was freed last is used first.
+#[derive(Debug)]
+pub(crate) struct Slots<T> {
+    pages: Vec<Box<[Option<T>; PAGE_SLOTS]>>,
+    free: Vec<usize>,
+    len: usize,
+}
+
+impl<T> Default for Slots<T> {
+    fn default() -> Self {
+        Self { pages: Vec::new(), free: Vec::new(), len: 0 }
+    }
+}
+
+impl<T> Slots<T> {
+    pub(crate) const fn len(&self) -> usize {
+        self.len
+    }
+
+    /// Every slot in use is below this number. It never falls.
+    pub(crate) const fn capacity(&self) -> usize {
+        self.len + self.free.len()
+    }
+
+    /// The slot of the next value.
+    pub(crate) fn vacant(&self) -> usize {
+        self.free.last().copied().unwrap_or(self.len)
+    }
+
+    pub(crate) fn insert(&mut self, value: T) -> usize {
+        let slot = self.free.pop().unwrap_or(self.len);
+        if slot / PAGE_SLOTS == self.pages.len() {
+            self.grow();
+        }
+        self.pages[slot / PAGE_SLOTS][slot % PAGE_SLOTS] = Some(value);
+        self.len += 1;
+        slot
+    }
+
+    #[cold]
+    fn grow(&mut self) {
+        self.pages.push(Box::new([const { None }; PAGE_SLOTS]));
+    }
+
+    pub(crate) fn try_remove(&mut self, slot: usize) -> Option<T> {
+        let value = self.pages.get_mut(slot / PAGE_SLOTS)?[slot % PAGE_SLOTS].take()?;
+        self.free.push(slot);
+        self.len -= 1;
+        Some(value)
+    }
+
+    #[inline]
+    pub(crate) fn get(&self, slot: usize) -> Option<&T> {
+        self.pages.get(slot / PAGE_SLOTS)?[slot % PAGE_SLOTS].as_ref()
+    }
+
+    #[inline]
+    pub(crate) fn get_mut(&mut self, slot: usize) -> Option<&mut T> {
+        self.pages.get_mut(slot / PAGE_SLOTS)?[slot % PAGE_SLOTS].as_mut()
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (usize, &T)> {
+        (0..self.capacity()).filter_map(|slot| Some((slot, self.get(slot)?)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn it_numbers_values_as_a_slab_does_and_never_moves_one() {
+        let (mut slots, mut slab) = (Slots::default(), slab::Slab::new());
+        assert_eq!(slots.insert(0), slab.insert(0));
+        let first = slots.get(0).map(std::ptr::from_ref);
+        for value in 1..500 {
+            assert_eq!(slots.vacant(), slab.vacant_key());
+            assert_eq!(slots.insert(value), slab.insert(value));
+            for slot in [value / 2, value / 3, value * 2].into_iter().filter(|_| value % 5 == 0) {
+                assert_eq!(slots.try_remove(slot), slab.try_remove(slot));
+            }
+            assert!(slots.len() == slab.len() && slots.iter().eq(slab.iter()));
+        }
+        assert_eq!(slots.get(0).map(std::ptr::from_ref), first);
+    }
+}
