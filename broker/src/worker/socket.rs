@@ -263,3 +263,7 @@ impl Socket {
         self.transport.borrow_mut().read_early(take)
     }
 }
+
+#[cfg(test)]
+#[path = "socket_test.rs"]
+mod tests;
