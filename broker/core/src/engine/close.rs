@@ -109,8 +109,8 @@ impl Engine {
             return;
         }
         session.connection = None;
-        let is_unanswered = session.will.as_ref().is_some_and(|will| will.keeper == Keeper::Asked);
-        if fate == WillFate::Dropped || is_unanswered {
+        self.durable.abandon_will(session);
+        if fate == WillFate::Dropped {
             self.durable.drop_will(session);
         }
         if !session.is_persistent() {

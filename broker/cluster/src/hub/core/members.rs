@@ -13,6 +13,7 @@ impl<E: Environment> Core<E> {
     pub(in crate::hub) fn link_up(&mut self, node: NodeId) {
         let now = self.clock.now();
         self.linked.insert(node);
+        self.set_unreachable(node, false);
         self.claims.link_up(node);
         if let Some(arbiter) = &mut self.arbiter {
             arbiter.node_up(node);
@@ -29,6 +30,7 @@ impl<E: Environment> Core<E> {
     pub(in crate::hub) fn link_down(&mut self, node: NodeId) {
         let now = self.clock.now();
         self.linked.remove(&node);
+        self.set_unreachable(node, true);
         self.claims.link_down(node);
         self.give_up_rests_of(node);
         if let Some(arbiter) = &mut self.arbiter {
@@ -37,6 +39,12 @@ impl<E: Environment> Core<E> {
         self.interest.link_down(node);
         self.leader_changed(now);
         self.carry_out(now);
+    }
+
+    fn set_unreachable(&self, node: NodeId, is_unreachable: bool) {
+        if let Some(meta) = &self.meta {
+            meta.sessions().set_unreachable(node, is_unreachable);
+        }
     }
 
     /// The node has a new link to here; the parts of a message that broke off with the old one are
@@ -58,6 +66,7 @@ impl<E: Environment> Core<E> {
     pub(in crate::hub) fn set_members(&mut self, members: BTreeSet<NodeId>) {
         let now = self.clock.now();
         for node in self.departures.gone(members, &self.linked) {
+            self.set_unreachable(node, false);
             if let Some(arbiter) = &mut self.arbiter {
                 arbiter.node_removed(now, node);
             }

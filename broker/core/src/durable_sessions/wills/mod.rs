@@ -18,7 +18,7 @@ use super::publish::DueWill;
 use super::record::StoredWill;
 use super::store::{SessionStore, lock};
 use super::work::CHANGE;
-use super::{BatchOrigin, Operation, OperationOutcome, SessionHolder, WillForm};
+use super::{BatchOrigin, Operation, OperationOutcome, SessionHolder, SessionRef, WillForm};
 use crate::person::is_user;
 use crate::router::Message;
 use crate::types::{Claim, ClientId, NodeId};
@@ -76,6 +76,17 @@ pub enum WillOperation<'a> {
     },
     /// Publishes a slice of the wills whose brokers have gone.
     PublishOrphans,
+    /// The connection has ended before its CONNACK. Its will is published only if it has replaced another:
+    /// the client is not back after all.
+    Abandon {
+        /// Whose.
+        client_id: &'a str,
+        /// The connection's claim.
+        claim: Claim,
+    },
+    /// Drops the will of a durable session's connection on a broker that can't be reached, because the
+    /// client is back elsewhere.
+    CallOff(#[serde(borrow)] SessionRef<'a>),
 }
 
 impl SessionStore {
@@ -88,6 +99,24 @@ impl SessionStore {
     /// What [`Self::will_keeping`] says from now on.
     pub fn set_will_keeping(&self, keeping: WillKeeping) {
         *lock(&self.will_keeping) = keeping;
+    }
+
+    /// Notes whether this node's link to another is broken. Nothing that is replicated depends on it.
+    pub fn set_unreachable(&self, node: NodeId, is_unreachable: bool) {
+        let mut nodes = lock(&self.unreachable);
+        nodes.retain(|other| *other != node);
+        nodes.extend(is_unreachable.then_some(node));
+    }
+
+    /// The attachment of a durable session that has a will, and an older connection on such a node.
+    pub(crate) fn stranded_will(&self, client_id: &str, claim: Claim) -> Option<u64> {
+        if lock(&self.unreachable).is_empty() {
+            return None;
+        }
+        let shard = self.shard(client_id);
+        let record = shard.get(client_id).filter(|it| it.will.is_some() && it.claim < claim)?;
+        let node = record.holder?.node;
+        lock(&self.unreachable).contains(&node).then_some(record.attachment)
     }
 
     /// The number of kept wills, and the bytes that they count.
@@ -146,6 +175,14 @@ impl Applying<'_> {
             WillOperation::End { client_id, claim, is_published } => {
                 self.end_will(client_id, claim, is_published);
             }
+            WillOperation::Abandon { client_id, claim } => {
+                let has_replaced =
+                    self.store.wills().get(client_id).is_some_and(|(kept, _)| kept.has_replaced);
+                self.end_will(client_id, claim, has_replaced);
+            }
+            WillOperation::CallOff(session) => {
+                return self.with_current(session, |record| record.will = None);
+            }
             WillOperation::PublishOrphans => {
                 let orphans = self.store.wills().next_orphans();
                 let end = self.control.work.total + self.store.slice();
@@ -168,8 +205,8 @@ impl Applying<'_> {
         let KeepForm { client_id, username, claim, worker, bytes_max, will } = form;
         let is_newest = self.newest_claim(client_id, Some(claim)).is_some();
         let mut wills = self.store.wills();
-        if !is_newest || wills.get(client_id).is_some() && wills.remove(client_id, claim).is_none()
-        {
+        let has_replaced = wills.get(client_id).is_some();
+        if !is_newest || has_replaced && wills.remove(client_id, claim).is_none() {
             return OperationOutcome::Stale;
         }
         let BatchOrigin { node, start, .. } = self.origin;
@@ -180,6 +217,7 @@ impl Applying<'_> {
             message: Arc::new(will.message.message()),
             message_expiry_seconds: will.message_expiry_seconds,
             owner: wills.owner_of(holder),
+            has_replaced,
         };
         if wills.totals().1 + kept.bytes(client_id) > bytes_max {
             return OperationOutcome::Full;

@@ -34,6 +34,8 @@ pub(super) struct Kept {
     pub(super) message_expiry_seconds: Option<u32>,
     /// The number of its [`Owner`].
     pub(super) owner: u64,
+    /// Whether it has called off the will of an earlier connection.
+    pub(super) has_replaced: bool,
 }
 
 impl Kept {

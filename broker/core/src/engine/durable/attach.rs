@@ -52,6 +52,7 @@ impl Engine {
         claim: Claim,
     ) {
         self.proposals().propose_ends_of(&pending.client_id);
+        self.durable.call_off_stranded_will(pending.client_id.as_str(), claim);
         self.durable.note_attaching(&pending.client_id, claim);
         let worker = self.durable.get().map_or(0, |durable| durable.worker);
         let username = pending.identity.as_ref().and_then(|identity| identity.username.clone());
@@ -245,6 +246,7 @@ impl Proposals<'_> {
         let client_id = pending.client_id.clone();
         self.propose_ends_of(&client_id);
         let name = client_id.as_str();
+        self.durable.call_off_stranded_will(name, claim);
         let operation = match self.durable.has_claims() {
             true => Operation::DiscardClaimed { claim, client_id: name },
             false => Operation::Discard { client_id: name },

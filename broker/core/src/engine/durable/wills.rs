@@ -13,7 +13,7 @@ use super::{DurablePart, Reach, Wait};
 use crate::cluster_state::Feature;
 use crate::codec::ReasonCode;
 use crate::connection::{Keeper, Stage, Will};
-use crate::durable_sessions::{KeepForm, Operation, WillKeeping, WillOperation};
+use crate::durable_sessions::{KeepForm, Operation, SessionRef, WillKeeping, WillOperation};
 use crate::engine::close::WillFate;
 use crate::engine::publish::Publisher;
 use crate::engine::{Claim, Effect, Engine};
@@ -33,6 +33,8 @@ pub(in crate::engine) struct WillEnd {
     /// The claim is held until the first answer. A client that returns at once then has to take it over,
     /// which waits for the will.
     holds_claim: bool,
+    /// The connection has ended before the state answered.
+    is_abandoned: bool,
 }
 
 /// What the engine needs to publish the will without a quorum.
@@ -55,7 +57,7 @@ impl WillEnd {
 
     fn dropped(session: &Session) -> Self {
         let (client_id, claim) = (session.client_id.clone(), session.claim);
-        Self { client_id, claim, due: None, holds_claim: false }
+        Self { client_id, claim, due: None, holds_claim: false, is_abandoned: false }
     }
 }
 
@@ -201,10 +203,31 @@ impl DurablePart {
         }
     }
 
+    /// Leaves a will that the state has not confirmed yet to [`WillOperation::Abandon`].
+    pub(in crate::engine) fn abandon_will(&mut self, session: &mut Session) {
+        if session.will.take_if(|will| will.keeper == Keeper::Asked).is_some() {
+            self.propose_will_end(WillEnd { is_abandoned: true, ..WillEnd::dropped(session) });
+        }
+    }
+
+    /// A client is back before its dead broker counts as gone. Taking its durable session over would
+    /// publish the will.
+    pub(super) fn call_off_stranded_will(&mut self, client_id: &str, claim: Claim) {
+        let store = self.session_store().filter(|store| store.has_feature(Feature::KeptWills));
+        if let Some(attachment) = store.and_then(|store| store.stranded_will(client_id, claim)) {
+            let operation = WillOperation::CallOff(SessionRef { client_id, attachment });
+            self.push_operation(&Operation::Will(operation), Wait::Nothing, Reach::Later);
+        }
+    }
+
     fn propose_will_end(&mut self, end: WillEnd) {
         let (client_id, claim, is_published) =
             (end.client_id.clone(), end.claim, end.due.is_some());
-        let operation = WillOperation::End { client_id: client_id.as_str(), claim, is_published };
+        let client_id = client_id.as_str();
+        let operation = match end.is_abandoned {
+            true => WillOperation::Abandon { client_id, claim },
+            false => WillOperation::End { client_id, claim, is_published },
+        };
         let wait = Wait::WillEnd(Box::new(end));
         self.push_operation(&Operation::Will(operation), wait, Reach::Committed);
     }

@@ -145,3 +145,31 @@ fn a_broker_that_serves_without_a_quorum_tells_its_own_subscribers_once() {
     rig.commit_held();
     assert_eq!((rig.store().will_totals(), rig.received(watcher).len()), ((0, 0), 0));
 }
+
+#[test]
+fn a_return_that_breaks_off_before_connack_leaves_a_will() {
+    let (mut leader, watcher) = watched(Rig::durable());
+    leader.peer(2).connect(device());
+    leader.answers.sessions = false;
+    let a = leader.open();
+    leader.send(a, &Packet::Connect(device()));
+    leader.lose(a);
+    leader.commit_held();
+    lose_node_2(&mut leader);
+    assert_eq!(leader.received(watcher), [GONE]);
+}
+
+#[test]
+fn a_durable_client_that_is_back_from_an_unreachable_broker_leaves_no_will() {
+    for (back, is_unreachable) in
+        [(returning("a"), true), (connect("a"), true), (returning("a"), false)]
+    {
+        let (mut leader, watcher) = watched(Rig::durable());
+        leader.peer(2).connect(Connect { will: Some(will("will/a", 0)), ..returning("a") });
+        leader.store().set_unreachable(NodeId(2), is_unreachable);
+        let a = leader.open();
+        leader.send(a, &Packet::Connect(back));
+        lose_node_2(&mut leader);
+        assert_eq!(leader.received(watcher).len(), usize::from(!is_unreachable));
+    }
+}
