@@ -97,7 +97,8 @@ impl Engine {
             (Some(will), Some(own)) => {
                 own.keeper = Keeper::Asked;
                 let (username, will) = (session.identity.username.as_deref(), will_form(will));
-                let bytes_max = self.config.sessions.within(None).queued_bytes_total_max;
+                // With half, all default shares of the memory stay below the point where publishers wait.
+                let bytes_max = self.config.sessions.within(None).queued_bytes_total_max / 2;
                 WillOperation::Keep(KeepForm {
                     client_id,
                     username,

@@ -125,7 +125,7 @@ fn a_will_stays_with_its_broker_where_the_log_is_not_to_be_used() {
 
 #[test]
 fn a_will_beyond_the_limit_stays_with_its_broker() {
-    let config = EngineConfig::default().with(|it| it.sessions.queued_bytes_total_max = 400);
+    let config = EngineConfig::default().with(|it| it.sessions.queued_bytes_total_max = 800);
     let (mut rig, watcher) = watched(Rig::durable_with(config));
     rig.connect(Connect { will: Some(will("will/b", 0)), ..connect("b") });
     let a = rig.connect(device());
