@@ -201,7 +201,10 @@ fn listener_rates(config: &Config) -> Arc<[ListenerRates]> {
 
 /// Has the limits that the configuration leaves open follow from what the process may use of memory,
 /// in bytes; `None`: nobody knows.
-pub(super) fn within(config: Config, budget: Option<u64>) -> Config {
+pub(super) fn within(mut config: Config, budget: Option<u64>) -> Config {
+    for listener in &mut config.listeners {
+        listener.limits = listener.limits.within(budget);
+    }
     let (sessions, retained) = (config.sessions.within(budget), config.retained.within(budget));
     Config { sessions, retained, ..config }
 }
@@ -363,6 +366,18 @@ mod tests {
             ..all.clone()
         };
         assert_eq!(*engine(&config).listeners, [all, own]);
+    }
+
+    #[test]
+    fn the_defaults_of_connections_and_sessions_grow_with_the_budget_and_have_a_floor() {
+        let of = |budget| {
+            let config = within(config("", "connections = 7"), Some(budget));
+            let [open, set] = [0, 1].map(|at| config.listeners[at].limits.connections);
+            (open, set, durable_sessions(&config).sessions_max)
+        };
+        assert_eq!(of(64 << 20), (100_000, 7, 1_000_000));
+        assert_eq!(of(24 << 30), (3_145_728, 7, 6_291_456));
+        assert_eq!(of(1 << 50).0, 10_000_000);
     }
 
     #[test]

@@ -45,7 +45,7 @@ async fn brokers(up: &LocalUp, count: usize) -> Result<()> {
 }
 
 async fn messages_arrive_once(up: &LocalUp) -> Result<()> {
-    brokers(up, 5).await?;
+    brokers(up, 9).await?;
     let ca = secret_entry(up, "fleet-ca-bundle", "ca.crt")?;
     let certificate = Some((
         secret_entry(up, "control-room-mqtt", "tls.crt")?,
@@ -61,7 +61,7 @@ async fn messages_arrive_once(up: &LocalUp) -> Result<()> {
     let sending = in_turn(&brokers_of_clients, Credentials { ca, certificate: None }, login);
     let exchange = Exchange::start(receiving, sending, PAUSE).await?;
     exchange.flowing(FLOWS_WITHIN).await?;
-    edit(up, "replicas: 5", "replicas: 3")?;
+    edit(up, "replicas: 9", "replicas: 3")?;
     brokers(up, 3).await?;
     exchange.flowing(FLOWS_WITHIN).await?;
     edit(up, "replicas: 3", "replicas: 4")?;
@@ -76,7 +76,7 @@ fn brokers_are_taken_away_and_added_and_each_message_of_qos_2_arrives_once() {
     let manifests = quickstart(folder.path()).expect("manifests");
     let cluster = manifests.join("cluster.yaml");
     let text = std::fs::read_to_string(&cluster).expect("manifest");
-    std::fs::write(cluster, text.replace("replicas: 3", "replicas: 5")).expect("manifest");
+    std::fs::write(cluster, text.replace("replicas: 3", "replicas: 9")).expect("manifest");
     let up = ready_in(folder.path(), &manifests).expect("ready");
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     if let Err(error) = runtime.block_on(messages_arrive_once(&up)) {

@@ -4,12 +4,14 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use broker_admin_api::{DrainRequest, DrainStatus, path};
+use operator_core::rollout::pace;
 use serde_json::json;
 
 use super::args::DrainArgs;
 use super::brokers::Brokers;
 use super::output::{Answer, or_dash};
 use super::session::Session;
+use crate::broker_admin::BrokerAdmin as _;
 
 const LOOK: Duration = Duration::from_millis(250);
 
@@ -21,9 +23,11 @@ pub(super) async fn drain(session: &Session, args: &DrainArgs) -> Result<Answer>
     if !args.force {
         check(&brokers, args).await?;
     }
+    let before = brokers.admin.status(broker).await?;
+    let usual = pace(cluster.spec.rollout.clients_moved_per_second, before.connections);
     let request = DrainRequest {
         enabled: !args.undo,
-        clients_per_second: args.rate.unwrap_or(cluster.spec.rollout.clients_moved_per_second),
+        clients_per_second: args.rate.unwrap_or(usual),
         server_reference: args.server_reference.clone(),
         requested_by: Some("kubectl-mqtt".to_owned()),
     };

@@ -28,7 +28,7 @@ pub struct ImportArgs {
     /// The namespace of the objects. Default: they name none.
     #[arg(short, long, value_parser = namespace)]
     namespace: Option<String>,
-    /// How many brokers: 1, or 3 to 7.
+    /// How many brokers: 1, or 3 to 15.
     #[arg(long, value_name = "COUNT", default_value_t = 3)]
     replicas: i32,
     /// The mosquitto.db to read, in place of the configured one.

@@ -7,7 +7,7 @@ use broker_admin_api::{
 };
 use operator_core::cluster::ValidatedCluster;
 use operator_core::membership::Step;
-use operator_core::rollout::NextStep;
+use operator_core::rollout::{NextStep, pace};
 
 use crate::broker_admin::{AdminError, BrokerAdmin, BrokerEndpoint};
 
@@ -125,6 +125,10 @@ async fn drain(
     broker: &BrokerEndpoint,
     clients_per_second: Option<u32>,
 ) -> Result<Changed, String> {
+    let clients_per_second = match clients_per_second {
+        Some(0) => Some(pace(0, admin.status(broker).await.map_err(told)?.connections)),
+        given => given,
+    };
     let request = clients_per_second.map_or_else(DrainRequest::end, DrainRequest::begin);
     let status = admin.drain(broker, &request).await.map_err(told)?;
     let what = match clients_per_second {

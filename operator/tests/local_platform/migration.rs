@@ -104,7 +104,7 @@ fn bad_input_of_an_import_says_what_to_do_and_writes_nothing() {
     let folder = Folder::with_volume();
     folder.refuses("import volume/data", "name the configuration file");
     folder.refuses("import volume --name Fleet", "lower-case");
-    folder.refuses("import volume --replicas 2", "1, or 3 to 7");
+    folder.refuses("import volume --replicas 2", "1, or 3 to 15");
     folder.refuses("import volume --database gone.db", "gone.db");
     folder.refuses("import volume --ca-key volume/config/passwd", "--ca-certificate");
     let newer = [&DATABASE[..22], &[7], &DATABASE[23..]].concat();

@@ -26,7 +26,7 @@ pub struct DrainRequest {
 }
 
 impl DrainRequest {
-    /// Rate when none is given: what `rollout.clientsMovedPerSecond` defaults to.
+    /// Rate when none is given, and the least that the operator chooses by itself.
     pub const CLIENTS_PER_SECOND_DEFAULT: u32 = 200;
     /// Highest rate taken.
     pub const CLIENTS_PER_SECOND_MAX: u32 = 100_000;

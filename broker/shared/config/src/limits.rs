@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::error::ConfigError;
+use crate::listener_tables::{CONNECTIONS_MAX, ListenerLimits};
 use crate::mqtt::Mqtt;
 use crate::raw::{is_default, is_u32};
 use crate::validate::{holds_packet, range};
@@ -35,6 +36,14 @@ const DURABLE_PERCENT: u64 = 20;
 const RETAINED_PERCENT: u64 = 15;
 /// What the smallest message takes in a queue, in bytes: its place and what points at it included.
 const MESSAGE_BYTES_MIN: u64 = 256;
+/// The budget for each durable session that is allowed by default. It leaves room for the session's
+/// connection and its messages.
+const BUDGET_PER_SESSION: u64 = 4 << 10;
+/// The same for a connection of a listener.
+const BUDGET_PER_CONNECTION: u64 = 8 << 10;
+/// Small brokers allow so many, and rely on the marks of the budget.
+const SESSIONS_DEFAULT_MIN: u64 = 1_000_000;
+const CONNECTIONS_DEFAULT_MIN: u64 = 100_000;
 /// The budget where neither the configuration nor the system says what there is: what a small
 /// server has.
 const BUDGET_UNKNOWN: u64 = 4 << 30;
@@ -68,7 +77,9 @@ pub struct Sessions {
     /// one client can make the routing tables of all brokers hold.
     #[serde(skip_serializing_if = "is_u32::<SUBSCRIPTIONS_DEFAULT>")]
     pub subscriptions_max: u32,
-    /// Sessions that outlive their connections, in the whole cluster.
+    /// Sessions that outlive their connections, in the whole cluster. 0 (default): one for each 4 KiB
+    /// of the memory budget, and at least 1,000,000.
+    #[serde(skip_serializing_if = "is_default")]
     pub durable_max: u64,
     /// Bytes queued for all of them together. 0 (default): a fifth of the memory budget of the
     /// broker that takes the message.
@@ -92,7 +103,7 @@ impl Default for Sessions {
             queued_bytes_total_max: 0,
             queued_messages_total_max: 0,
             subscriptions_max: SUBSCRIPTIONS_DEFAULT,
-            durable_max: 1_000_000,
+            durable_max: 0,
             durable_bytes_max: 0,
             durable_cache_bytes: 0,
         }
@@ -110,7 +121,6 @@ impl Sessions {
             return Err(ConfigError::QueueBelowInflight { inflight, queued });
         }
         holds_packet("sessions.queued_bytes_max", self.queued_bytes_max, mqtt)?;
-        range("sessions.durable_max", self.durable_max, 1, u64::MAX)?;
         let min = if self.durable_bytes_max == 0 { 0 } else { mqtt.packet_bytes_max.into() };
         range("sessions.durable_bytes_max", self.durable_bytes_max, min, u64::MAX)
     }
@@ -122,13 +132,25 @@ impl Sessions {
         let durable = or(self.durable_bytes_max, percent(budget, DURABLE_PERCENT));
         let cache = DURABLE_CACHE_BYTES.min(percent(budget, DURABLE_CACHE_PERCENT));
         let messages = queued.max(durable) / MESSAGE_BYTES_MIN;
+        let sessions = budget.unwrap_or(BUDGET_UNKNOWN) / BUDGET_PER_SESSION;
         Self {
+            durable_max: or(self.durable_max, sessions.max(SESSIONS_DEFAULT_MIN)),
             queued_bytes_total_max: queued,
             durable_bytes_max: durable,
             durable_cache_bytes: or(self.durable_cache_bytes, cache),
             queued_messages_total_max: or(self.queued_messages_total_max, messages),
             ..self
         }
+    }
+}
+
+impl ListenerLimits {
+    /// As [`Sessions::within`].
+    #[must_use]
+    pub fn within(self, budget: Option<u64>) -> Self {
+        let fitting = budget.unwrap_or(BUDGET_UNKNOWN) / BUDGET_PER_CONNECTION;
+        let default = fitting.clamp(CONNECTIONS_DEFAULT_MIN, CONNECTIONS_MAX.into());
+        Self { connections: or(self.connections.into(), default) as u32, ..self }
     }
 }
 
@@ -232,6 +254,7 @@ mod tests {
             queued_messages_total_max: 2,
             durable_bytes_max: 3,
             durable_cache_bytes: 4,
+            durable_max: 5,
             ..Sessions::default()
         };
         assert_eq!(configured.within(Some(1 << 30)), configured);

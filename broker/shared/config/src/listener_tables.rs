@@ -9,7 +9,7 @@ use crate::validate::range;
 use crate::{ConfigError, KeyPath, ListenerError, ProtocolVersion};
 
 /// Connections of one listener.
-const CONNECTIONS_MAX: u32 = 10_000_000;
+pub(crate) const CONNECTIONS_MAX: u32 = 10_000_000;
 /// Far below what a topic may hold.
 pub(crate) const MOUNT_POINT_BYTES_MAX: usize = 1024;
 /// Leaves most levels to clients.
@@ -107,10 +107,14 @@ fn is_mount_point(text: &str) -> bool {
 }
 
 /// `[listeners.limits]`: how many clients a listener takes, and how fast.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema,
+)]
 #[serde(deny_unknown_fields, default)]
 pub struct ListenerLimits {
-    /// Network Connections at one time.
+    /// Network Connections at one time. 0 (default): one for each 8 KiB of the memory budget, and at
+    /// least 100,000.
+    #[serde(skip_serializing_if = "is_default")]
     pub connections: u32,
     /// Network Connections accepted in a second; more wait in the kernel's backlog. 0 (default): as
     /// many as the machine takes in beside its other work.
@@ -133,22 +137,9 @@ pub struct ListenerLimits {
     pub bytes_per_second: u64,
 }
 
-impl Default for ListenerLimits {
-    fn default() -> Self {
-        Self {
-            connections: 100_000,
-            connections_per_second: 0,
-            client_publishes_per_second: 0,
-            client_bytes_per_second: 0,
-            publishes_per_second: 0,
-            bytes_per_second: 0,
-        }
-    }
-}
-
 impl ListenerLimits {
     pub(crate) fn validate(&self, at: &KeyPath) -> Result<(), ConfigError> {
-        range(at.join("limits.connections"), self.connections, 1, CONNECTIONS_MAX)?;
+        range(at.join("limits.connections"), self.connections, 0, CONNECTIONS_MAX)?;
         let per_second = self.connections_per_second;
         range(at.join("limits.connections_per_second"), per_second, 0, CONNECTIONS_MAX)
     }

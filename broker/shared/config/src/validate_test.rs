@@ -53,7 +53,7 @@ fn five_sections_are_enough_and_the_rest_has_defaults() {
     let config = Config::parse(MINIMAL).unwrap();
     assert_eq!(config.workers, None);
     assert_eq!(config.listeners[0].client_certificates, ClientCertificates::Optional);
-    assert_eq!(config.listeners[0].limits.connections, 100_000);
+    assert_eq!(config.listeners[0].limits.connections, 0);
     assert_eq!(config.cluster.as_ref().unwrap().peer_server_name(), "01kabcdef.peer.dunlin");
     let peer_tls = &config.cluster.as_ref().unwrap().tls.peer;
     let paths = peer_tls.for_broker("fleet-2").unwrap();
@@ -290,7 +290,7 @@ fn limits_fit_together() {
         raw.mqtt.output_bytes_max = 8 << 20;
     });
     assert!(matches!(error, ConfigError::PacketAboveFrame { max: 0x70_0000, .. }), "{error}");
-    let error = refused(|raw| raw.listeners[0].limits.connections = 0);
+    let error = refused(|raw| raw.listeners[0].limits.connections = 10_000_001);
     assert!(matches!(error, ConfigError::Range { .. }), "{error}");
 }
 

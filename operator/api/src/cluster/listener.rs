@@ -109,28 +109,19 @@ pub struct ListenerService {
 }
 
 /// Limits of one listener on each broker.
-#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct ListenerLimits {
-    /// How many connections may be open at once.
-    #[serde(default = "default_connections")]
-    #[schemars(range(min = 1, max = 10_000_000))]
+    /// How many connections may be open at once. 0: one for each 8 KiB of the broker's memory budget,
+    /// and at least 100,000.
+    #[serde(default)]
+    #[schemars(range(min = 0, max = 10_000_000))]
     pub connections: u32,
     /// How many connections may be opened each second. 0: as many as the broker can take beside its
     /// other work.
     #[serde(default)]
     #[schemars(range(min = 0, max = 1_000_000))]
     pub connections_per_second: u32,
-}
-
-fn default_connections() -> u32 {
-    100_000
-}
-
-impl Default for ListenerLimits {
-    fn default() -> Self {
-        Self { connections: default_connections(), connections_per_second: 0 }
-    }
 }
 
 /// Where MQTT clients connect.

@@ -115,12 +115,12 @@ pub struct MqttClusterSpec {
     /// The broker's version; editing it is the upgrade.
     #[schemars(schema_with = "schema::version")]
     pub version: String,
-    /// How many brokers: 1, or 3 to 7. Each serves clients and keeps a copy of all state; how many
+    /// How many brokers: 1, or 3 to 15. Each serves clients and keeps a copy of all state; how many
     /// of them vote is said by `voters`.
     #[serde(default = "default_replicas")]
     #[schemars(extend("x-kubernetes-validations" = [
-    {"rule": "self == 1 || (self >= 3 && self <= 7)",
-     "message": "replicas must be 1, or 3 to 7: of two brokers neither can go on without the other, so two fail more often than one"},
+    {"rule": "self == 1 || (self >= 3 && self <= 15)",
+     "message": "replicas must be 1, or 3 to 15: of two brokers neither can go on without the other, so two fail more often than one"},
 ]))]
     pub replicas: i32,
     /// How many of the brokers vote: 1, 3, 5 or 7; default: 3, or 1 with one replica. A message

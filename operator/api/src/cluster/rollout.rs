@@ -13,8 +13,9 @@ pub struct Rollout {
     pub paused: bool,
     /// How many clients are moved away each second before their broker is restarted or removed: it
     /// takes no new ones meanwhile, and is not restarted before all have gone. No effect where there
-    /// is no other broker for them. It is also the pace at which the load is evened out.
-    #[schemars(range(min = 1, max = 100_000))]
+    /// is no other broker for them. It is also the pace at which the load is evened out. 0: the pace
+    /// that moves all clients in ten minutes, and at least 200.
+    #[schemars(range(min = 0, max = 100_000))]
     pub clients_moved_per_second: u32,
     /// Whether clients are moved after a rollout, a drain or a change of replicas, until each broker is
     /// within 20 % of its share. A pause and closed maintenance windows hold that back.
@@ -63,7 +64,7 @@ impl Default for Rollout {
     fn default() -> Self {
         Self {
             paused: false,
-            clients_moved_per_second: 200,
+            clients_moved_per_second: 0,
             rebalance: true,
             minimum_stable: "10s".into(),
             progress_deadline: "5m".into(),

@@ -1,9 +1,9 @@
 # Manifests that are refused, each with a part of the sentence that says why.
 # `replaces`, where present, is the object that the manifest is applied over.
-- says: "replicas must be 1, or 3 to 7"
+- says: "replicas must be 1, or 3 to 15"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, replicas: 2}}
-- says: "replicas must be 1, or 3 to 7"
-  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, replicas: 9}}
+- says: "replicas must be 1, or 3 to 15"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, replicas: 16}}
 - says: "version must have three numbers"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: latest}}
 - says: "metadata.name must have at most 40 lower-case letters"

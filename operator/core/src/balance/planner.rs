@@ -27,7 +27,7 @@ const CLIENTS_MAX: i64 = 1 << 26;
 /// How clients are moved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pace {
-    /// Clients that all brokers together disconnect each second.
+    /// Clients that all brokers together disconnect each second; 0: the default [`pace`](crate::rollout::pace).
     pub clients_per_second: u32,
     /// Whether moves that have gained nothing are tried again, for some minutes.
     pub is_patient: bool,
@@ -155,7 +155,7 @@ pub(super) fn next_step(
             (credit, retries) = (probe, retries + 1);
         }
     }
-    let rate = i64::from(pace.clients_per_second.max(1));
+    let rate = i64::from(crate::rollout::pace(pace.clients_per_second, peak.unsigned_abs()));
     let budget = 2 * peak + 4 * probe - moved;
     if budget <= 0 {
         return Step::End(Outcome::Stuck);

@@ -56,6 +56,12 @@ fn arrival(
     })
 }
 
+#[test]
+fn the_default_pace_evens_out_a_million_clients_within_minutes() {
+    let run = run(&[600_000, 600_000, 0], Habit::Random(1), 0, 0, 1);
+    assert!(run.outcome == Outcome::Even && run.seconds < 900, "{} s", run.seconds);
+}
+
 /// Asks the planner each second until it ends. Up to `churn` clients come and go at each broker meanwhile.
 fn run(start: &[u64], habit: Habit, rate: u32, churn: u64, mut seed: u64) -> Run {
     let (mut clients, brokers) = (start.to_vec(), start.len() as u64);
@@ -143,7 +149,7 @@ fn small_losses_of_each_round_end_it_when_they_add_up() {
 }
 
 fn fleets() -> impl Strategy<Value = Vec<u64>> {
-    prop::collection::vec(prop_oneof![Just(0), 0..30_u64, 0..1_500_u64], 2..=7)
+    prop::collection::vec(prop_oneof![Just(0), 0..30_u64, 0..1_500_u64], 2..=15)
 }
 
 fn rates() -> impl Strategy<Value = u32> {

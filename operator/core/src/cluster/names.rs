@@ -23,7 +23,7 @@ pub const PEER_PORT: u16 = 7883;
 /// The port of the admin API.
 pub const ADMIN_PORT: u16 = 8443;
 /// The most brokers that a cluster has.
-pub const REPLICAS_MAX: u16 = 7;
+pub const REPLICAS_MAX: u16 = 15;
 
 /// Names of a cluster's objects and brokers.
 #[derive(Clone, Debug, PartialEq, Eq)]

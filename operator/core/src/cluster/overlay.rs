@@ -227,8 +227,8 @@ mod tests {
         let said = render(&cluster, &Placement::kubernetes(&cluster)).unwrap_err().message;
         let expected = "spec.sessions.queuedBytesMax: sessions.queued_bytes_max is 10 and";
         assert!(said.starts_with(expected), "{said}");
-        let said = refused("{sessions: {durable_max: 0}}");
-        assert!(said.starts_with("sessions.durable_max is 0"), "it has no field: {said}");
+        let said = refused("{sessions: {subscriptions_max: 0}}");
+        assert!(said.starts_with("sessions.subscriptions_max is 0"), "it has no field: {said}");
     }
 
     #[test]

@@ -73,7 +73,7 @@ pub struct ValidatedCluster {
     pub names: ClusterNames,
     /// The wanted version.
     pub version: String,
-    /// The wanted number of brokers: 1, or 3 to 7.
+    /// The wanted number of brokers: 1, or 3 to 15.
     pub replicas: u16,
     /// How many of them shall vote: 1, 3, 5 or 7, and not more than there are.
     pub voters: u16,
@@ -356,9 +356,9 @@ impl Reader<'_> {
 
     fn replicas(&mut self, replicas: i32) -> u16 {
         match replicas {
-            1 | 3..=7 => u16::try_from(replicas).unwrap_or(1),
+            1 | 3..=15 => u16::try_from(replicas).unwrap_or(1),
             other => {
-                self.note(format!("replicas {other} can't be: use 1, or 3 to 7"));
+                self.note(format!("replicas {other} can't be: use 1, or 3 to 15"));
                 1
             }
         }
@@ -408,10 +408,10 @@ mod tests {
         };
         assert_eq!(read("replicas: 1").unwrap(), (1, 1, Durability::Local));
         assert_eq!(read("replicas: 4").unwrap(), (4, 3, Durability::Quorum));
-        assert_eq!(read("replicas: 7").unwrap(), (7, 3, Durability::Quorum));
+        assert_eq!(read("replicas: 15").unwrap(), (15, 3, Durability::Quorum));
         assert_eq!(read("replicas: 5, voters: 5").unwrap(), (5, 5, Durability::Quorum));
         assert_eq!(read("replicas: 3, voters: 1").unwrap(), (3, 1, Durability::Local));
-        for wrong in ["replicas: 2", "replicas: 8", "voters: 2", "replicas: 3, voters: 5"] {
+        for wrong in ["replicas: 2", "replicas: 16", "voters: 2", "replicas: 3, voters: 5"] {
             let problems = read(wrong).unwrap_err();
             assert!(problems[0].message.contains("can't be: use 1, "), "{wrong}: {problems:?}");
         }

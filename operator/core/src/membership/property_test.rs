@@ -24,9 +24,9 @@ enum Event {
 
 fn event() -> impl Strategy<Value = Event> {
     prop_oneof![
-        2 => (0..7_usize).prop_map(Event::Crash),
-        3 => (0..7_usize).prop_map(Event::Recover),
-        1 => (0..7_usize).prop_map(Event::LoseDisk),
+        2 => (0..15_usize).prop_map(Event::Crash),
+        3 => (0..15_usize).prop_map(Event::Recover),
+        1 => (0..15_usize).prop_map(Event::LoseDisk),
         4 => Just(Event::Replicate),
         12 => Just(Event::Plan),
         1 => Just(Event::ForgetRecord),
@@ -35,7 +35,7 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-const SIZES: [usize; 6] = [1, 3, 4, 5, 6, 7];
+const SIZES: [usize; 7] = [1, 3, 4, 5, 6, 7, 15];
 
 fn size() -> impl Strategy<Value = usize> {
     prop::sample::select(SIZES.to_vec())

@@ -1,7 +1,22 @@
 //! Clients are moved away from a broker before it is restarted, so many a second. Pure.
 
+use broker_admin_api::DrainRequest;
+
 use super::input::Observed;
 use super::planner::{NextStep, Roll, WaitReason};
+
+/// The default pace moves any number of clients within this time.
+const MOVE_SECONDS: u64 = 600;
+
+/// How many of `clients` are moved each second. `configured` is `rollout.clientsMovedPerSecond`.
+#[must_use]
+pub fn pace(configured: u32, clients: u64) -> u32 {
+    if configured > 0 {
+        return configured;
+    }
+    let needed = u32::try_from(clients.div_ceil(MOVE_SECONDS)).unwrap_or(u32::MAX);
+    needed.clamp(DrainRequest::CLIENTS_PER_SECOND_DEFAULT, DrainRequest::CLIENTS_PER_SECOND_MAX)
+}
 
 impl Roll<'_> {
     /// A drain whose reason is gone: its broker runs what is wanted by now, or the roll is paused or
@@ -37,5 +52,17 @@ impl Roll<'_> {
         }
         let message = format!("{} clients are still at {name}", status.connections);
         Some(NextStep::Wait { reason: WaitReason::Draining, message })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::pace;
+
+    #[test]
+    fn the_default_pace_grows_with_the_clients_and_a_configured_one_holds() {
+        let paces = [0, 120_000, 1_800_000, u64::MAX].map(|clients| pace(0, clients));
+        assert_eq!(paces, [200, 200, 3_000, 100_000]);
+        assert_eq!(pace(50, 1_800_000), 50);
     }
 }

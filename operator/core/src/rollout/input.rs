@@ -33,7 +33,7 @@ pub struct Settings {
     pub minimum_stable: SignedDuration,
     /// How long a broker may take to become ready before the roll stops.
     pub ready_within: SignedDuration,
-    /// How many clients a drain moves each second.
+    /// How many clients a drain moves each second; 0: the default [`pace`](super::pace).
     pub clients_per_second: u32,
 }
 
@@ -54,7 +54,7 @@ impl Settings {
 
     /// How long it takes to move so many clients.
     pub(super) fn drain_time(&self, clients: u64) -> SignedDuration {
-        let seconds = clients.div_ceil(self.clients_per_second.max(1).into());
+        let seconds = clients.div_ceil(super::pace(self.clients_per_second, clients).into());
         SignedDuration::from_secs(seconds.try_into().unwrap_or(i64::MAX))
     }
 }

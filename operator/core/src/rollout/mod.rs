@@ -30,6 +30,7 @@ mod trial;
 mod window;
 
 pub use compatibility::is_at_least;
+pub use drain::pace;
 pub use fleet::Others;
 pub use history::{History, Release};
 pub use input::{Instance, Observed, Readiness, Settings, Wanted};

@@ -24,16 +24,16 @@ enum Event {
 
 fn event() -> impl Strategy<Value = Event> {
     prop_oneof![
-        1 => (0..5_usize).prop_map(Event::Crash),
-        4 => (0..5_usize).prop_map(Event::Recover),
-        2 => (0..5_usize).prop_map(Event::Stall),
+        1 => (0..15_usize).prop_map(Event::Crash),
+        4 => (0..15_usize).prop_map(Event::Recover),
+        2 => (0..15_usize).prop_map(Event::Stall),
         1 => (0..3_u8).prop_map(Event::WantVersion),
         1 => (0..3_u8).prop_map(Event::WantTemplate),
         4 => (1..40_i64).prop_map(Event::Pass),
         8 => Just(Event::Plan),
         1 => Just(Event::LosePolicy),
         1 => Just(Event::EnforcePolicy),
-        3 => (0..5_usize, 0..60_u64).prop_map(|(at, clients)| Event::Connect(at, clients)),
+        3 => (0..15_usize, 0..60_u64).prop_map(|(at, clients)| Event::Connect(at, clients)),
         1 => any::<bool>().prop_map(Event::Pause),
     ]
 }
@@ -82,7 +82,7 @@ proptest! {
 
     #[test]
     fn no_restart_breaks_a_quorum_and_the_roll_ends_up_to_date(
-        count in prop_oneof![Just(1_usize), Just(3), Just(5)],
+        count in prop_oneof![Just(1_usize), Just(3), Just(5), Just(15)],
         events in prop::collection::vec(event(), 0..80),
     ) {
         let mut roll = Roll::settled(count);

@@ -13,7 +13,7 @@ use crate::cluster::validate::Reader;
 pub struct ValidatedRollout {
     /// Whether nothing disruptive may be done.
     pub paused: bool,
-    /// Clients asked to reconnect each second.
+    /// Clients asked to reconnect each second; 0: the default [`pace`](super::pace).
     pub clients_moved_per_second: u32,
     /// Whether the load is evened out.
     pub rebalance: bool,

@@ -115,7 +115,10 @@ fn listener(
     prefix: &str,
     report: &mut Report,
 ) -> String {
-    let mut text = format!("\nlistener {port}\nmax_connections {}\n", own.limits.connections);
+    let mut text = format!("\nlistener {port}\n");
+    if own.limits.connections > 0 {
+        text += &format!("max_connections {}\n", own.limits.connections);
+    }
     if own.limits.connections_per_second > 0 {
         report.about(Wider, "Mosquitto has no connectionsPerSecond for these listeners", &own.name);
     }
