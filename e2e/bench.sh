@@ -18,8 +18,8 @@ extensions() { "$target/release/mqtt-bench" extensions --binaries "$target/relea
 revocation() { "$target/release/mqtt-bench" revocation --binaries "$target/release" "$@"; }
 clients() { "$target/release/mqtt-bench" clients --binaries "$target/release" "$@"; }
 fleet() { "$target/release/mqtt-bench" fleet --binaries "$target/release" "$@"; }
-# Not a part of `all`: it rewrites the figures that `mqtt-operator plan` is built with.
-capacity() { "$target/release/mqtt-bench" capacity --binaries "$target/release" --file operator/core/src/capacity/figures.json "$@"; }
+# Not a part of `all`: it rewrites the figures that `mqtt-operator plan` is built with, and the capacity guide's table.
+capacity() { "$target/release/mqtt-bench" capacity --binaries "$target/release" --file operator/core/src/capacity/figures.json "$@" && "${CARGO:-cargo}" build --quiet --workspace --examples --bin xtask && "$target/debug/xtask" crds; }
 operator() { "$target/release/dunlin-e2e" bench --binaries "$target/release" "$@"; }
 case $part in
 all) compare && cluster && queued --resident-max 300000000 --restart-max 5 && interest --known-max 2 && identity && storm && integrations && schemas && extensions && revocation --closed-max 2 && clients --page-max 200 --wait-max 50 && fleet && operator ;;

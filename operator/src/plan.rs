@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, bail};
 use clap::ValueEnum;
 use operator_api::admit::Admission;
-use operator_api::cluster::ListenerLimits;
 use operator_api::{MqttCluster, measure};
 use operator_core::capacity::{self, Bytes, Figures, Fleet, Plan, Source};
 use serde_json::{Value, json};
@@ -41,6 +40,18 @@ pub struct PlanArgs {
     /// Subscribers that receive each message.
     #[arg(long, value_name = "COUNT", default_value_t = 1)]
     subscribers: u32,
+    /// Topic filters of each device.
+    #[arg(long, value_name = "COUNT", default_value_t = 1)]
+    filters: u32,
+    /// Each device has a will.
+    #[arg(long)]
+    wills: bool,
+    /// TLS ends before the brokers, so connections need less memory.
+    #[arg(long)]
+    no_tls: bool,
+    /// Size so many brokers, 3 to 15, however large they get [default: the fewest within the --broker-… flags].
+    #[arg(long, value_name = "COUNT")]
+    brokers: Option<u64>,
     /// The reserve that is added to every need.
     #[arg(long, value_name = "PERCENT", default_value = "30%", value_parser = share, allow_hyphen_values = true)]
     headroom: f64,
@@ -51,7 +62,7 @@ pub struct PlanArgs {
     #[arg(long, value_name = "BYTES", default_value = "32Gi", value_parser = bytes)]
     broker_memory: u64,
     /// The most connections that one broker should have.
-    #[arg(long, value_name = "COUNT", default_value_t = ListenerLimits::default().connections)]
+    #[arg(long, value_name = "COUNT", default_value_t = 1_000_000)]
     broker_connections: u32,
     /// Figures of your own hardware, from `mqtt-bench capacity`.
     #[arg(long, value_name = "FILE")]
@@ -132,6 +143,10 @@ impl PlanArgs {
             offline: self.offline,
             outage_seconds: self.outage,
             subscribers: self.subscribers,
+            filters: self.filters,
+            wills: self.wills,
+            tls: !self.no_tls,
+            brokers: self.brokers,
             headroom: self.headroom,
             broker_cores_max: self.broker_cores,
             broker_memory_bytes_max: self.broker_memory,
@@ -170,7 +185,8 @@ fn describe(plan: &Plan, source: &Source) -> Result<String> {
     writeln!(text, "{brokers} brokers for {} devices\n", fleet.devices)?;
     let size = |bytes| Bytes(bytes).to_string();
     let cpu = format!("{}m ({}m with all brokers up)", expected.millicores, plan.steady_millicores);
-    let disk = format!("{} of messages, before log and snapshots", size(expected.disk_bytes));
+    let disk =
+        format!("{} of messages and sessions, before log and copies", size(expected.disk_bytes));
     for (name, given, expected) in [
         ("", "each broker".to_owned(), "expected use with one broker down".to_owned()),
         ("CPU", format!("{}m", given.millicores), cpu),
@@ -179,6 +195,10 @@ fn describe(plan: &Plan, source: &Source) -> Result<String> {
         ("connections", given.connections.to_string(), expected.connections.to_string()),
     ] {
         writeln!(text, "  {name:<13}{given:<13}{expected}")?;
+    }
+    writeln!(text, "\nThe leader's expected memory")?;
+    for (name, bytes) in plan.memory.parts().into_iter().filter(|(_, bytes)| *bytes > 0) {
+        writeln!(text, "  {:<13}{name}", size(bytes))?;
     }
     writeln!(text, "\nAssumptions")?;
     for line in assumptions(plan) {
@@ -198,7 +218,7 @@ fn describe(plan: &Plan, source: &Source) -> Result<String> {
     Ok(text)
 }
 
-fn assumptions(plan: &Plan) -> [String; 4] {
+fn assumptions(plan: &Plan) -> [String; 5] {
     let fleet = plan.fleet;
     let queues = match (fleet.qos, plan.queued_messages) {
         (0, _) => "QoS 0 is not queued: offline devices miss their messages.".to_owned(),
@@ -213,10 +233,17 @@ fn assumptions(plan: &Plan) -> [String; 4] {
     let deliveries = (plan.deliveries_per_second * 100.0).round() / 100.0;
     [
         format!(
-            "{deliveries} deliveries a second of {} bytes, at QoS {} over TLS.",
-            fleet.payload_bytes, fleet.qos
+            "{deliveries} deliveries a second of {} bytes, at QoS {} {} TLS.",
+            fleet.payload_bytes,
+            fleet.qos,
+            if fleet.tls { "over" } else { "without" }
         ),
         format!("Subscribers of each message: {} (--subscribers).", fleet.subscribers),
+        format!(
+            "Filters of each device: {} (--filters). Wills: {} (--wills).",
+            fleet.filters,
+            if fleet.wills { "yes" } else { "no" }
+        ),
         queues,
         format!(
             "{:.0}% headroom on top of the loss of one broker (--headroom).",

@@ -9,7 +9,8 @@ use serde_json::Value;
 /// The chart has a copy, because Helm packages only the chart's own folder.
 const FOLDERS: [&str; 2] = ["crds", "charts/mqtt-operator/definitions"];
 
-/// Writes `<plural>.yaml` for each kind, the chart's `_kinds.tpl` and `monitoring/`, and `argocd-health.yaml`, or checks that each is up to date.
+/// Writes `<plural>.yaml` for each kind, the chart's `_kinds.tpl` and `monitoring/`, `argocd-health.yaml` and the
+/// table of the capacity guide, or checks that each is up to date.
 pub(crate) fn run(root: &Path, check: bool) -> anyhow::Result<()> {
     let mut files = Vec::new();
     let crds = operator_api::crds();
@@ -22,6 +23,7 @@ pub(crate) fn run(root: &Path, check: bool) -> anyhow::Result<()> {
     }
     files.push((root.join("charts/mqtt-operator/templates/_kinds.tpl"), chart_kinds()));
     files.push((root.join("charts/argocd-health.yaml"), crate::health::argo_cd()));
+    files.push(crate::capacity::guide(root)?);
     crate::generated::write(files, check)
 }
 

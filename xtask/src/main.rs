@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 use clap::Parser;
 
+mod capacity;
 mod conformance;
 mod crds;
 mod dependencies;
@@ -21,7 +22,7 @@ mod tidy;
 enum Task {
     /// Checks that docs/reference/conformance.md names a module and a test for every statement of MQTT.
     Conformance,
-    /// Writes the CustomResourceDefinitions to crds/ and the chart, and the health checks for Argo CD, or checks them.
+    /// Writes the CustomResourceDefinitions to crds/ and the chart, the health checks for Argo CD and the capacity guide's table, or checks them.
     Crds {
         /// Fails when a file is stale instead of writing it.
         #[arg(long)]

@@ -52,9 +52,18 @@ fn a_rate_may_be_a_fraction() {
 }
 
 #[test]
+fn half_a_million_devices_need_three_brokers_and_five_million_one_cluster() {
+    assert!(
+        plan("--devices 500000 --rate 1/60").unwrap().starts_with("3 brokers for 500000 devices")
+    );
+    let text = plan("--devices 5000000 --rate 1/60 --broker-memory 64Gi").unwrap();
+    assert!(text.lines().next().unwrap().ends_with("brokers for 5000000 devices"), "{text}");
+}
+
+#[test]
 fn a_plan_says_when_one_cluster_is_not_enough() {
-    let text = plan("--devices 5000000 --rate 0").unwrap();
-    assert!(text.starts_with("One cluster can't serve this fleet: each of 7 brokers"), "{text}");
+    let text = plan("--devices 50000000 --rate 0").unwrap();
+    assert!(text.starts_with("One cluster can't serve this fleet: each of 15 brokers"), "{text}");
 }
 
 #[test]
@@ -78,7 +87,9 @@ fn bad_input_to_a_plan_gets_a_message() {
         ("--headroom -1%", "--headroom must be"),
         ("--outage 2y", "as in 365d, 1h30m"),
         ("--outage 500ms", "write whole seconds"),
-        ("--offline 50% --outage 48h", "--outage of at most 65535s"),
+        ("--offline 50% --outage 48h --subscribers 1000", "--outage of at most 100000s"),
+        ("--brokers 2", "--brokers must be from 3 to 15"),
+        ("--filters 0", "--filters must be"),
         ("--subscribers 0", "--subscribers must be"),
         ("--broker-memory 16", "--broker-memory must be"),
         ("--name Fleet -o yaml", "lower-case"),
@@ -97,13 +108,39 @@ fn a_plan_reads_the_figures_that_the_benchmark_writes() {
         return test_kit::left_out("cargo build --workspace");
     }
     let file = desk.manifest("figures.json");
-    let arguments = "capacity --devices 120 --rates 100 --seconds 1";
+    let arguments = "capacity --devices 120 --clients 30 --rates 100 --seconds 1";
     let mut command = Command::new(bench);
     command.args(arguments.split(' ')).arg("--binaries").arg(broker().unwrap().parent().unwrap());
     run(command.arg("--file").arg(&file)).unwrap();
     let json = plan(&format!("--devices 9 --rate 1 -o json --figures {}", file.display())).unwrap();
     let json: Value = serde_json::from_str(&json).unwrap();
     assert_eq!(json["figures"]["command"], format!("mqtt-bench {arguments}"));
+}
+
+#[test]
+fn the_benchmark_of_a_fleet_runs_with_tiny_sizes() {
+    let bench = Path::new(OPERATOR).with_file_name("mqtt-bench");
+    if !bench.is_file() {
+        return test_kit::left_out("cargo build --workspace");
+    }
+    // A snapshot needs 64 MiB of traffic, which takes too long without optimisation.
+    let arguments = "fleet --only filters,queues,scrape,listing,backup,broadcast,join,deaths,plan \
+                     --filters 30 --connections 30 --sessions 30 --clients 30 --durable-percent 100 \
+                     --queues 3 --queue-length 4 --planned 40 --watch-millis 200";
+    let mut command = Command::new(bench);
+    // The system counts no writes to a /tmp in memory.
+    command.args(arguments.split(' ')).env("TMPDIR", env!("CARGO_TARGET_TMPDIR"));
+    let table = run(&mut command).unwrap();
+    for row in [
+        "workers: 16",
+        "30 absent sessions",
+        "12 messages of 512 B",
+        "during a join",
+        "when the leader dies",
+        "MB planned",
+    ] {
+        assert!(table.contains(row), "{row} in\n{table}");
+    }
 }
 
 #[test]

@@ -32,10 +32,12 @@ pub struct CapacityArgs {
     /// The file to write after a successful run; default: standard output.
     #[arg(long)]
     file: Option<PathBuf>,
-    /// The size of the run. Half as many devices have queues or idle sockets, a twentieth as many carry traffic, and 15 times as
-    /// many connect in memory.
+    /// Half as many connections are held idle, and a twentieth as many carry traffic.
     #[arg(long, default_value_t = 20_000, value_parser = value_parser!(u32).range(120..))]
     devices: u32,
+    /// Clients without sockets, whose memory is measured. A thirtieth as many have queues.
+    #[arg(long, default_value_t = 300_000, value_parser = value_parser!(u32).range(30..))]
+    clients: u32,
     /// The rates to measure, in messages a second (comma-separated).
     #[arg(long, value_delimiter = ',', default_value = "500,4000,16000", value_parser = value_parser!(u32).range(1..))]
     rates: Vec<u32>,
@@ -59,25 +61,25 @@ pub fn main(args: &CapacityArgs) -> Result<()> {
     let (program, devices) = (binaries.join("mqtt-broker"), args.devices as usize);
     let rates: Vec<String> = args.rates.iter().map(u32::to_string).collect();
     let (rates, seconds) = (rates.join(","), args.seconds);
-    let in_memory = args.devices.saturating_mul(15);
+    let clients = args.clients;
     let [memory_bytes, cpu_micros] = memory::connection(&binaries, args.devices / 2, true)?;
     let figures = json!({
         "source": {
-            "command": format!("mqtt-bench capacity --devices {devices} --rates {rates} --seconds {seconds}"),
+            "command": format!("mqtt-bench capacity --devices {devices} --clients {clients} --rates {rates} --seconds {seconds}"),
             "hardware": hardware()?,
             "date": jiff::Timestamp::now().strftime("%F").to_string(),
         },
         "connection": {"memory_bytes": memory_bytes, "cpu_micros": cpu_micros},
         "devices": {
             "plain_connection_bytes": memory::connection(&binaries, args.devices / 2, false)?[0],
-            "worker_bytes": memory::worker(&binaries, args.devices)?,
-            "live": memory::device(&binaries, in_memory, false)?,
-            "durable": memory::device(&binaries, in_memory, true)?,
+            "worker_bytes": memory::worker(&binaries, clients / 15)?,
+            "live": memory::device(&binaries, clients, false)?,
+            "durable": memory::device(&binaries, clients, true)?,
         },
         "traffic": Brokers::on_loopback(&program, 3, 0, |brokers| {
             Traffic { brokers, pairs: devices / 40, rates: &args.rates, length }.measure()
         })?,
-        "queues": memory::queues(&binaries, args.devices / 2)?,
+        "queues": memory::queues(&binaries, clients / 30)?,
     });
     let Some(file) = &args.file else {
         println!("{figures:#}");

@@ -1,6 +1,7 @@
 //! The measured costs that a plan is calculated from. `mqtt-bench capacity` writes them. Pure.
 
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
 
 /// The costs of connections, traffic and queues on one kind of machine.
 #[derive(Clone, Debug, Deserialize)]
@@ -10,6 +11,7 @@ pub struct Figures {
     pub(super) connection: Connection,
     pub(super) traffic: Traffic,
     pub(super) queues: Queues,
+    pub(super) devices: Devices,
 }
 
 /// The origin of figures.
@@ -50,11 +52,41 @@ pub(super) struct Traffic {
     pub(super) durable_byte_nanos: f64,
 }
 
-/// Durable sessions and their queues, on every broker.
+/// The memory of connected devices, in bytes.
+#[derive(Clone, Debug, Deserialize)]
+pub(super) struct Devices {
+    /// With clean sessions.
+    pub(super) live: Device,
+    pub(super) durable: Device,
+    /// An idle connection without TLS. It is a part of [`Device::client`].
+    pub(super) plain_connection_bytes: u32,
+    /// A worker that has clients.
+    pub(super) worker_bytes: u32,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+pub(super) struct Device {
+    /// A connection without TLS, its session and one filter.
+    pub(super) client: Cost,
+    /// Each further filter.
+    pub(super) filter: Cost,
+    pub(super) will: Cost,
+}
+
+/// The bytes that one thing takes in each broker.
+#[derive(Clone, Copy, Debug, Deserialize)]
+pub(super) struct Cost {
+    /// In the broker with the connection.
+    pub(super) own: u32,
+    /// In every other broker.
+    pub(super) other: u32,
+    /// In the leader, on top of either.
+    pub(super) leader: u32,
+}
+
+/// The queues of durable sessions, on every broker.
 #[derive(Clone, Debug, Deserialize)]
 pub(super) struct Queues {
-    /// A session with one subscription.
-    pub(super) session_memory_bytes: u32,
     /// A queued message of any size.
     pub(super) message_memory_bytes: u32,
     /// A queued message, without its payload.
@@ -87,8 +119,7 @@ impl Figures {
     /// # Errors
     /// The text is something else, or a cost is negative.
     pub fn parse(text: &str) -> Result<Self, FiguresError> {
-        let figures: Self =
-            serde_json::from_str(text).map_err(|error| FiguresError(error.to_string()))?;
+        let figures = Self::read(text).map_err(|error| FiguresError(error.to_string()))?;
         let Traffic { log_micros, live_byte_nanos, durable_byte_nanos, .. } = figures.traffic;
         if log_micros
             .into_iter()
@@ -98,6 +129,14 @@ impl Figures {
             return Err(FiguresError("a cost is negative".to_owned()));
         }
         Ok(figures)
+    }
+
+    /// Older files lack `devices`. Memory hardly depends on the machine, so they get the built-in part.
+    fn read(text: &str) -> serde_json::Result<Self> {
+        let mut parts: Map<String, Value> = serde_json::from_str(text)?;
+        let mut built_in: Value = serde_json::from_str(Self::BUILT_IN)?;
+        parts.entry("devices").or_insert(built_in["devices"].take());
+        serde_json::from_value(parts.into())
     }
 }
 

@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::Pod;
 use operator_api::{Condition, measure};
 
 use super::USABLE_PERCENT;
-use super::amount::{Bytes, MIB};
+use super::amount::{Bytes, GIB, MIB};
 use crate::cluster::{Platform, ValidatedCluster, configuration};
 use crate::condition::Finding;
 
@@ -15,15 +15,31 @@ use crate::condition::Finding;
 pub const QUEUES_FIT: &str = "QueuesFit";
 
 /// The memory of a durable message whose bytes are on disk.
-pub(super) const MESSAGE_MEMORY_BYTES: u64 = 100;
-/// A message can be in the log, the last snapshot and the next one at once.
-const COPIES_ON_DISK: u64 = 3;
+pub(super) const MESSAGE_MEMORY_BYTES: u64 = 32;
+/// What a segment file adds to a message.
+const MESSAGE_SEGMENT_BYTES: u64 = 30;
+/// A message's place in its queue, in a snapshot.
+const MESSAGE_SNAPSHOT_BYTES: u64 = 20;
+/// Hardly any packet is smaller.
+const MESSAGE_BYTES_MIN: u64 = 16;
+/// Segment files hold up to twice their live bytes before compaction, and two snapshots exist at once.
+const QUEUE_COPIES: u64 = 2;
+/// Other state can be in the log, the last snapshot and the next one at once.
+const STATE_COPIES: u64 = 3;
 /// The log that a broker keeps even with empty queues, and its reserve.
 const LOG_BYTES: u64 = 256 * MIB;
 
-/// The volume that so many bytes of messages need.
-pub(super) const fn disk_needed(stored: u64) -> u64 {
-    stored.saturating_mul(COPIES_ON_DISK).saturating_add(LOG_BYTES)
+/// The volume for queues with these limits, and for so many bytes of retained messages and sessions.
+pub(super) fn disk_needed(bytes_max: u64, messages_max: u64, state: u64) -> u64 {
+    let messages = messages_max.min(bytes_max / MESSAGE_BYTES_MIN);
+    let index = messages.saturating_mul(MESSAGE_SEGMENT_BYTES + MESSAGE_SNAPSHOT_BYTES);
+    let queues = bytes_max.saturating_add(index).saturating_mul(QUEUE_COPIES);
+    queues.saturating_add(state.saturating_mul(STATE_COPIES)).saturating_add(LOG_BYTES)
+}
+
+/// How long a broker may take to load the state that fits its memory limit: a minute for each 2 GiB.
+pub(crate) fn start_minutes(limit: Option<u64>) -> i32 {
+    limit.unwrap_or(0).div_ceil(2 * GIB).clamp(5, 60) as i32
 }
 
 /// The budget that a broker derives from its container's limit.
@@ -91,7 +107,7 @@ pub fn queue_warning(conditions: &[Condition]) -> Option<&str> {
 }
 
 /// The limit of the broker's container. `podTemplate` overrides `resources`.
-fn memory_limit(cluster: &ValidatedCluster) -> Option<u64> {
+pub(crate) fn memory_limit(cluster: &ValidatedCluster) -> Option<u64> {
     let containers =
         cluster.pod_template.get("spec").and_then(|spec| spec["containers"].as_array());
     let broker = containers.into_iter().flatten().find(|container| container["name"] == "broker");
@@ -112,6 +128,7 @@ struct Allowed {
     one_queue: u64,
     live_queues: u64,
     durable_queues: u64,
+    durable_messages: u64,
     durable_in_memory: u64,
     retained: u64,
 }
@@ -129,6 +146,7 @@ impl Allowed {
             one_queue: sessions.queued_bytes_max,
             live_queues: sessions.queued_bytes_total_max,
             durable_queues: durable(sessions.durable_bytes_max),
+            durable_messages: durable(sessions.queued_messages_total_max),
             durable_in_memory: durable(sessions.durable_cache_bytes).saturating_add(index),
             retained: config.retained.within(budget).bytes_max,
         }
@@ -156,7 +174,7 @@ impl Allowed {
             0 if self.is_durable => ("sessions.queuedBytesMax", self.one_queue),
             total => ("brokerConfig.sessions.durable_bytes_max", total),
         };
-        let needed = disk_needed(queues.saturating_add(self.retained));
+        let needed = disk_needed(queues, self.durable_messages, self.retained);
         (needed > size).then(|| {
             let [needed, size, queues, retained] = [needed, size, queues, self.retained].map(Bytes);
             format!(

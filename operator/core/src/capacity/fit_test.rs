@@ -41,13 +41,23 @@ fn limits_beyond_the_memory_are_a_warning() {
 
 #[test]
 fn limits_beyond_the_disk_are_a_warning_with_the_size_that_ends_it() {
-    let queues = "brokerConfig: {sessions: {durable_bytes_max: 4294967296}}";
+    let queues = "brokerConfig: {sessions: {durable_bytes_max: 5368709120}}";
     warns(queues, "DiskTooSmall", "need 13Gi of disk");
     assert_eq!(finding(&format!("{queues}, storage: {{size: 13Gi}}")).verdict, Verdict::True);
     assert_eq!(finding(&format!("{queues}, durability: memory")).verdict, Verdict::True);
     warns("resources: {limits: {memory: 32Gi}}", "DiskTooSmall", "storage.size is 10Gi");
     warns("sessions: {queuedBytesMax: 20Gi}", "DiskTooSmall", "sessions.queuedBytesMax (20Gi)");
     warns(&format!("{queues}, {GIGABYTE}"), "MemoryTooSmall", "of disk");
+}
+
+#[test]
+fn fifty_million_messages_fit_into_a_small_memory_and_one_session_may_hold_millions() {
+    let finding = finding(
+        "resources: {limits: {memory: 8Gi}}, storage: {size: 64Gi}, \
+         sessions: {queuedMessagesMax: 30000000, queuedBytesMax: 16Gi}, \
+         brokerConfig: {sessions: {durable_bytes_max: 29000000000, queued_messages_total_max: 50000000}}",
+    );
+    assert_eq!(finding.verdict, Verdict::True, "{finding:?}");
 }
 
 #[test]

@@ -3,13 +3,14 @@
 use serde::Serialize;
 
 use super::amount::MIB;
+use super::plan::{BROKERS_MAX, BROKERS_MIN};
 
 /// Topic, header and properties of a message.
 const ENVELOPE_BYTES: u64 = 64;
 /// The largest packet that brokers pass to each other. Source: `broker_config`.
 const PACKET_BYTES_MAX: u64 = 7 * MIB;
-/// A durable session has one message for each Packet Identifier at most.
-pub(super) const QUEUE_LENGTH_MAX: u64 = 65_535;
+/// The API's limit of `sessions.queuedMessagesMax`.
+pub(super) const QUEUE_LENGTH_MAX: u64 = 100_000_000;
 
 /// The input of a plan.
 #[derive(Clone, Copy, Debug, Serialize)]
@@ -29,9 +30,17 @@ pub struct Fleet {
     pub outage_seconds: u64,
     /// Subscribers of each message.
     pub subscribers: u32,
+    /// Topic filters of each device that no other device has.
+    pub filters: u32,
+    /// Whether each device has a will.
+    pub wills: bool,
+    /// Whether the brokers speak TLS with the devices.
+    pub tls: bool,
+    /// So many brokers, however large they get. `None`: the fewest within the limits of a broker.
+    pub brokers: Option<u64>,
     /// The share that is added to every need: 0.3 for 30%.
     pub headroom: f64,
-    /// The most cores that a broker can get.
+    /// The most cores that a broker can get. It starts a worker for each.
     pub broker_cores_max: f64,
     /// The most memory that a broker can get.
     pub broker_memory_bytes_max: u64,
@@ -84,6 +93,12 @@ impl Fleet {
             ("offline", "from 0% to 100%", (0.0..=1.0).contains(&self.offline)),
             ("outage", "from 1s to 8760h", (1..=8760 * 3600).contains(&self.outage_seconds)),
             ("subscribers", "at least 1", self.subscribers > 0),
+            ("filters", "from 1 to 1000", (1..=1000).contains(&self.filters)),
+            (
+                "brokers",
+                "from 3 to 15",
+                self.brokers.is_none_or(|count| (BROKERS_MIN..=BROKERS_MAX).contains(&count)),
+            ),
             ("headroom", "from 0% to 1000%", (0.0..=10.0).contains(&self.headroom)),
             ("broker-cores", "from 0.1 to 1024", (0.1..=1024.0).contains(&self.broker_cores_max)),
             (

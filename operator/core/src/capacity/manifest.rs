@@ -1,11 +1,12 @@
 //! A plan as an `MqttCluster`. Pure.
 
-use broker_config::{Mqtt, Sessions};
-use operator_api::cluster::{Listener, ListenerLimits};
+use broker_config::{ListenerLimits, Mqtt, Sessions};
+use operator_api::cluster::Listener;
 use operator_api::{GROUP, VERSION};
 use serde_json::{Value, json};
 
 use super::amount::{Bytes, MIB, round_up};
+use super::fit::{default_budget, start_minutes};
 use super::fleet::QUEUE_LENGTH_MAX;
 use super::plan::Plan;
 
@@ -28,7 +29,12 @@ impl Plan {
                 "queued_messages_total_max": self.queued_messages_total_max,
             }},
         });
-        if size.connections > u64::from(ListenerLimits::default().connections) {
+        let minutes = start_minutes(Some(size.memory_bytes));
+        if minutes > start_minutes(None) {
+            spec["rollout"] = json!({"progressDeadline": format!("{minutes}m")});
+        }
+        let budget = Some(default_budget(size.memory_bytes));
+        if size.connections > u64::from(ListenerLimits::default().within(budget).connections) {
             let Listener { name, port, .. } = Listener::tls();
             spec["listeners"] =
                 json!([{"name": name, "port": port, "limits": {"connections": size.connections}}]);
@@ -39,7 +45,7 @@ impl Plan {
             spec["brokerConfig"]["mqtt"] =
                 json!({"packet_bytes_max": packet, "output_bytes_max": output});
         }
-        self.raise_session_limits(&mut spec);
+        self.raise_session_limits(&mut spec, Sessions::default().within(budget));
         json!({
             "apiVersion": format!("{GROUP}/{VERSION}"),
             "kind": "MqttCluster",
@@ -48,8 +54,8 @@ impl Plan {
         })
     }
 
-    fn raise_session_limits(&self, spec: &mut Value) {
-        let (fleet, defaults) = (self.fleet, Sessions::default());
+    fn raise_session_limits(&self, spec: &mut Value, defaults: Sessions) {
+        let fleet = self.fleet;
         let more = |need: u64| round_up(fleet.with_headroom(need as f64), 1);
         let length = more(fleet.queue_length()).min(QUEUE_LENGTH_MAX);
         if length > u64::from(defaults.queued_messages_max) {

@@ -7,6 +7,7 @@ mod fit;
 mod fleet;
 mod fullness;
 mod manifest;
+mod memory;
 mod plan;
 
 #[cfg(test)]
@@ -17,8 +18,10 @@ mod plan_test;
 pub use amount::Bytes;
 pub use figures::{Figures, FiguresError, Source};
 pub use fit::{QUEUES_FIT, queue_warning, queues_fit, queues_fit_in};
+pub(crate) use fit::{memory_limit, start_minutes};
 pub use fleet::{Fleet, FleetError};
 pub use fullness::fullness;
+pub use memory::Memory;
 pub use plan::{Bottleneck, Plan, Size, plan};
 
 /// The percentage of its memory budget from which a broker holds publishers back.

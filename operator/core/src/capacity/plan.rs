@@ -8,11 +8,15 @@ use super::amount::{Bytes, GIB, MIB, round_up};
 use super::figures::{Curve, Figures};
 use super::fit::{MESSAGE_MEMORY_BYTES, default_budget, disk_needed};
 use super::fleet::{Fleet, FleetError};
+use super::memory::Memory;
+use crate::cluster::names::REPLICAS_MAX;
 
 /// The smallest cluster that survives a loss. The figures are measured on it.
-const BROKERS_MIN: u64 = 3;
+pub(super) const BROKERS_MIN: u64 = 3;
 /// The API's limit of `spec.replicas`.
-const BROKERS_MAX: u64 = 7;
+pub(super) const BROKERS_MAX: u64 = REPLICAS_MAX as u64;
+/// An estimate for a session, a filter or a will in a snapshot.
+const RECORD_DISK_BYTES: u64 = 64;
 /// The clients of a lost broker connect again within this time.
 const RECONNECT_SECONDS: f64 = 30.0;
 /// A silent device sends PINGREQ this often.
@@ -32,12 +36,14 @@ pub struct Plan {
     pub bottleneck: Option<Bottleneck>,
     /// The cluster's part of the fleet.
     pub fleet: Fleet,
-    /// Brokers, 3 to 7.
+    /// Brokers, 3 to 15.
     pub brokers: u64,
     /// The resources to give each broker, with headroom.
     pub per_broker: Size,
     /// The busiest broker's use with one broker down and full queues, without headroom.
     pub expected: Size,
+    /// The parts of the expected memory.
+    pub memory: Memory,
     /// The busiest broker's CPU while all brokers are up, in thousandths of a core.
     pub steady_millicores: u64,
     /// Messages that reach subscribers.
@@ -82,7 +88,7 @@ pub enum Bottleneck {
     #[error("each of {BROKERS_MAX} brokers would need {0}m of CPU, more than --broker-cores")]
     Cpu(u64),
     /// Each broker would need so many bytes.
-    #[error("every broker keeps all queues and would need {} of memory, more than --broker-memory", Bytes(*.0))]
+    #[error("every broker keeps all sessions and queues, and would need {} of memory, more than --broker-memory", Bytes(*.0))]
     Memory(u64),
 }
 
@@ -123,6 +129,9 @@ impl Model<'_> {
         if let Some(most) = self.log_rate_max().filter(|most| self.fleet.deliveries() > *most) {
             return Err(Bottleneck::Leader(most as u64));
         }
+        if let Some(brokers) = self.fleet.brokers {
+            return Ok(self.sized(brokers));
+        }
         let smaller = (BROKERS_MIN..BROKERS_MAX).find_map(|brokers| self.fitting(brokers).ok());
         smaller.map_or_else(|| self.fitting(BROKERS_MAX), Ok)
     }
@@ -144,10 +153,10 @@ impl Model<'_> {
     fn sized(&self, brokers: u64) -> Plan {
         let fleet = self.fleet;
         let more = |need: u64, step| round_up(fleet.with_headroom(need as f64), step);
-        let queued = fleet.offline_devices() * fleet.queue_length();
+        let queued = fleet.offline_devices().saturating_mul(fleet.queue_length());
         let lagging = self.durable().map_or(0.0, |_| fleet.deliveries() * LAG_SECONDS);
         let waiting = queued.saturating_add(lagging as u64);
-        let expected = self.expected(brokers, waiting);
+        let (expected, memory) = self.expected(brokers, waiting);
         let messages_max = more(waiting, 1000).max(QUEUES_MIN.0);
         let bytes_max = more(waiting.saturating_mul(fleet.packet_bytes()), MIB).max(QUEUES_MIN.1);
         // The default limits of other queues and retained messages claim half of the usable memory.
@@ -157,7 +166,7 @@ impl Model<'_> {
         let limit = usable * 1e4 / (USABLE_PERCENT * BUDGET_PERCENT) as f64;
         let memory_bytes = round_up(limit, if limit > (4 * GIB) as f64 { GIB } else { 512 * MIB });
         let retained = Retained::default().within(Some(default_budget(memory_bytes))).bytes_max;
-        let stored = more(expected.disk_bytes, 1).max(bytes_max).saturating_add(retained);
+        let state = more(self.session_disk_bytes(), 1).saturating_add(retained);
         let curve = self.durable().map_or(self.live(), |at| &self.figures.traffic.durable[at]);
         Plan {
             clusters: 1,
@@ -168,9 +177,10 @@ impl Model<'_> {
                 connections: more(expected.connections, 1),
                 millicores: more(expected.millicores.max(1), 100),
                 memory_bytes,
-                disk_bytes: round_up(disk_needed(stored) as f64, GIB),
+                disk_bytes: round_up(disk_needed(bytes_max, messages_max, state) as f64, GIB),
             },
             expected,
+            memory,
             steady_millicores: (self.cores(brokers) * 1e3).round() as u64,
             deliveries_per_second: fleet.deliveries(),
             is_extrapolated: fleet.deliveries() > curve.rate_max(),
@@ -180,30 +190,29 @@ impl Model<'_> {
         }
     }
 
-    fn expected(&self, brokers: u64, waiting: u64) -> Size {
-        let (fleet, Figures { connection, traffic, queues, .. }) = (self.fleet, self.figures);
+    fn expected(&self, brokers: u64, waiting: u64) -> (Size, Memory) {
+        let (fleet, Figures { connection, queues, .. }) = (self.fleet, self.figures);
         // Offline devices count too, because they all come back.
         let connections = fleet.devices.div_ceil(brokers - 1);
         let handshakes = connections as f64 / brokers as f64 / RECONNECT_SECONDS;
         let cores = self.cores(brokers - 1) + handshakes * f64::from(connection.cpu_micros) / 1e6;
-        let sessions = self.durable().map_or(connections, |_| fleet.devices);
-        // A second of traffic is in buffers.
-        let buffered = fleet.deliveries() * fleet.packet_bytes() as f64;
-        let cached = waiting.saturating_mul(fleet.packet_bytes()).min(DURABLE_CACHE_BYTES);
-        let memory = traffic.memory_bytes as f64
-            + buffered
-            + cached as f64
-            + connections as f64 * f64::from(connection.memory_bytes)
-            + sessions as f64 * f64::from(queues.session_memory_bytes)
-            + waiting as f64 * f64::from(queues.message_memory_bytes);
+        let memory = Memory::of(&fleet, self.figures, connections, waiting);
         let stored =
             fleet.packet_bytes().max(fleet.payload_bytes + u64::from(queues.message_disk_bytes));
-        Size {
+        let size = Size {
             connections,
             millicores: (cores * 1e3).round() as u64,
-            memory_bytes: memory as u64,
-            disk_bytes: waiting.saturating_mul(stored),
-        }
+            memory_bytes: memory.total(),
+            disk_bytes: waiting.saturating_mul(stored).saturating_add(self.session_disk_bytes()),
+        };
+        (size, memory)
+    }
+
+    /// The sessions, filters and wills in a snapshot.
+    fn session_disk_bytes(&self) -> u64 {
+        let fleet = self.fleet;
+        let kept = self.durable().map_or(0, |_| 1 + u64::from(fleet.filters));
+        fleet.devices * (kept + u64::from(fleet.wills)) * RECORD_DISK_BYTES
     }
 
     /// The busiest broker's cores. Brokers share the clients, but each one handles the whole log.

@@ -19,6 +19,10 @@ const FLEET: Fleet = Fleet {
     offline: 0.1,
     outage_seconds: 3600,
     subscribers: 1,
+    filters: 1,
+    wills: false,
+    tls: true,
+    brokers: None,
     headroom: 0.5,
     broker_cores_max: 8.0,
     broker_memory_bytes_max: 32 * GIB,
@@ -28,13 +32,18 @@ const FLEET: Fleet = Fleet {
 fn round_figures() -> Value {
     let live = json!([{"rate": 10_000, "cores": 0.2}]);
     let durable = json!([{"rate": 10_000, "cores": 0.6}, {"rate": 2000, "cores": 0.4}]);
+    let cost = |own, other, leader| json!({"own": own, "other": other, "leader": leader});
+    let device =
+        |client| json!({"client": client, "filter": cost(300, 100, 0), "will": cost(200, 100, 0)});
     json!({
+        "devices": {"plain_connection_bytes": 1000, "worker_bytes": 1_000_000,
+            "live": device(cost(1500, 300, 100)), "durable": device(cost(2000, 800, 100))},
         "source": {"command": "", "hardware": "", "date": ""},
         "connection": {"memory_bytes": 10_000, "cpu_micros": 300},
         "traffic": {"payload_bytes": 436, "memory_bytes": 100_000_000, "log_micros": [10, 20],
             "live": [live, live, live], "durable": [durable, durable],
             "live_byte_nanos": 1, "durable_byte_nanos": 10},
-        "queues": {"session_memory_bytes": 1000, "message_memory_bytes": 150,
+        "queues": {"message_memory_bytes": 150,
             "message_disk_bytes": 164},
     })
 }
@@ -52,18 +61,52 @@ fn two_of_three_brokers_carry_the_fleet_and_its_queues() {
         connections: 30_000,
         // The log, half of the clients, and 10,000 handshakes in 30 seconds.
         millicores: 380 + 180 + 100,
-        // The process, buffers, connections, sessions, messages and their cache.
-        memory_bytes: (100 + 3 + 300 + 60 + 351) * 1_000_000 + 32 * MIB,
-        disk_bytes: 2_340_000 * 600,
+        // The process, workers, buffers, own clients, TLS, other clients, claims, messages and their cache.
+        memory_bytes: (100 + 8 + 3 + 60 + 270 + 24 + 6 + 351) * 1_000_000 + 32 * MIB,
+        disk_bytes: 2_340_000 * 600 + 60_000 * 128,
     };
     assert_eq!(plan.expected, expected);
     let given = Size {
         connections: 45_000,
         millicores: 1000,
         memory_bytes: 2560 * MIB,
-        disk_bytes: 7 * GIB,
+        disk_bytes: 5 * GIB,
     };
     assert_eq!(plan.per_broker, given);
+}
+
+#[test]
+fn filters_wills_tls_and_workers_cost_memory() {
+    let megabytes = |fleet| (planned(fleet).unwrap().expected.memory_bytes / 1_000_000) as i64;
+    let more = |fleet| megabytes(fleet) - megabytes(FLEET);
+    assert_eq!(more(Fleet { filters: 3, ..FLEET }), 2 * (9 + 3));
+    assert_eq!(more(Fleet { wills: true, ..FLEET }), 6 + 3);
+    assert_eq!(more(Fleet { tls: false, ..FLEET }), -270);
+    assert_eq!(more(Fleet { broker_cores_max: 64.0, ..FLEET }), 32 - 8);
+    assert_eq!(planned(Fleet { qos: 0, ..FLEET }).unwrap().memory.other_clients, 30_000 * 300);
+}
+
+#[test]
+fn a_given_number_of_brokers_is_sized_beyond_the_limits_of_a_broker() {
+    let plan =
+        planned(Fleet { devices: 5_000_000, rate: 0.01, brokers: Some(3), ..FLEET }).unwrap();
+    assert_eq!((plan.clusters, plan.brokers, plan.expected.connections), (1, 3, 2_500_000));
+    assert!(plan.per_broker.memory_bytes > FLEET.broker_memory_bytes_max);
+    assert!(plan.manifest("a", "0.1.0")["spec"]["rollout"]["progressDeadline"].is_string());
+}
+
+#[test]
+fn a_backend_that_is_away_for_an_hour_gets_a_queue_of_millions() {
+    let plan = planned(Fleet { devices: 1, rate: 2000.0, offline: 1.0, ..FLEET }).unwrap();
+    assert_eq!(plan.manifest("a", "0.1.0")["spec"]["sessions"]["queuedMessagesMax"], 10_800_000);
+}
+
+#[test]
+fn figures_from_before_the_costs_of_devices_still_give_a_plan() {
+    let mut old = round_figures();
+    old.as_object_mut().unwrap().remove("devices");
+    let plan = plan(&FLEET, &Figures::parse(&old.to_string()).unwrap()).unwrap();
+    assert!(plan.steady_millicores == 500 && plan.memory.own_clients > 0, "{plan:?}");
 }
 
 #[test]
@@ -84,10 +127,10 @@ fn qos_0_needs_neither_queues_nor_the_leader() {
 fn a_fleet_beyond_one_cluster_is_split_and_the_limit_is_named() {
     let split =
         |fleet| planned(fleet).map(|plan| (plan.clusters, plan.brokers, plan.bottleneck)).unwrap();
-    assert_eq!(split(Fleet { devices: 399_996, ..FLEET }), (1, 7, None));
+    assert_eq!(split(Fleet { devices: 933_324, rate: 0.01, ..FLEET }), (1, 15, None));
     assert_eq!(
-        split(Fleet { devices: 480_000, ..FLEET }),
-        (2, 5, Some(Bottleneck::Connections(120_000)))
+        split(Fleet { devices: 1_120_000, rate: 0.01, ..FLEET }),
+        (2, 10, Some(Bottleneck::Connections(120_000)))
     );
     assert_eq!(split(Fleet { rate: 5.0, ..FLEET }), (5, 3, Some(Bottleneck::Leader(66_666))));
     let small = split(Fleet { broker_memory_bytes_max: GIB, ..FLEET });
@@ -98,8 +141,8 @@ fn a_fleet_beyond_one_cluster_is_split_and_the_limit_is_named() {
 
 #[test]
 fn devices_that_no_cluster_can_serve_have_no_plan() {
-    let long = planned(Fleet { rate: 1.0, outage_seconds: 86_400, ..FLEET }).unwrap_err();
-    assert_eq!(long, FleetError::QueueTooLong { messages: 86_400, seconds_max: 65_535 });
+    let long = planned(Fleet { rate: 2000.0, outage_seconds: 86_400, ..FLEET }).unwrap_err();
+    assert_eq!(long, FleetError::QueueTooLong { messages: 172_800_000, seconds_max: 50_000 });
     let fast = planned(Fleet { rate: 1e6, qos: 2, offline: 0.0, ..FLEET }).unwrap_err();
     assert_eq!(fast, FleetError::DeviceTooLarge(Bottleneck::Leader(33_333)));
 }
@@ -144,9 +187,10 @@ fn every_manifest_is_admitted_raises_no_warning_and_has_limits_that_hold_the_fle
         let finding = queues_fit(&cluster).unwrap();
         prop_assert_eq!(finding.verdict, Verdict::True, "{}", finding.message);
         let config = configuration::effective(&cluster).unwrap();
-        let (fleet, sessions) = (plan.fleet, config.sessions);
+        let budget = Some(fit::default_budget(plan.per_broker.memory_bytes));
+        let (fleet, sessions) = (plan.fleet, config.sessions.within(budget));
         let (length, packet) = (fleet.queue_length(), fleet.packet_bytes());
-        let connections = u64::from(config.listeners[0].limits.connections);
+        let connections = u64::from(config.listeners[0].limits.within(budget).connections);
         prop_assert!(connections * (plan.brokers - 1) >= fleet.devices);
         prop_assert!(u64::from(config.mqtt.packet_bytes_max) >= packet);
         prop_assert!(u64::from(sessions.queued_messages_max) >= length);

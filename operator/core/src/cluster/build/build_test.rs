@@ -247,3 +247,13 @@ fn where_kubernetes_assigns_users_a_broker_names_no_user_and_no_group() {
     }
     assert!(set.contains("runAsNonRoot: true"), "{set}");
 }
+
+#[test]
+fn a_broker_with_more_memory_has_more_time_to_load_its_state() {
+    let seconds = ["1Gi", "32Gi", "4Ti"].map(|memory| {
+        let spec = format!("{{version: 0.1.0, resources: {{limits: {{memory: {memory}}}}}}}");
+        let probe = container::build(&validated(&spec)).startup_probe.unwrap();
+        probe.period_seconds.unwrap() * probe.failure_threshold.unwrap()
+    });
+    assert_eq!(seconds, [300, 960, 3_600]);
+}

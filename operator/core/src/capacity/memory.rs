@@ -1,0 +1,86 @@
+//! The memory of the fullest broker, part by part. That broker is the leader. Pure.
+
+use broker_config::DURABLE_CACHE_BYTES;
+use serde::Serialize;
+
+use super::figures::{Cost, Figures};
+use super::fit::MESSAGE_MEMORY_BYTES;
+use super::fleet::Fleet;
+
+/// The most workers of a broker. Source: `broker_cluster::threads`.
+const WORKERS_MAX: f64 = 32.0;
+
+/// Bytes of the leader's memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Memory {
+    /// The program, its workers and a second of traffic.
+    pub process: u64,
+    /// Its own clients, with their sessions and filters.
+    pub own_clients: u64,
+    /// What TLS adds to their connections.
+    pub tls: u64,
+    /// Its copies of the sessions and filters of the other brokers' clients.
+    pub other_clients: u64,
+    /// The claims of all client identifiers.
+    pub claims: u64,
+    /// The wills of all clients.
+    pub wills: u64,
+    /// The index of queued messages, and their cache.
+    pub queues: u64,
+}
+
+impl Memory {
+    /// For a broker with so many of the fleet's connections, while so many messages wait.
+    pub(super) fn of(fleet: &Fleet, figures: &Figures, connections: u64, waiting: u64) -> Self {
+        let Figures { connection, traffic, queues, devices, .. } = figures;
+        let device = if fleet.qos > 0 { &devices.durable } else { &devices.live };
+        let times = |count: u64, bytes: u32| count.saturating_mul(bytes.into());
+        let spread = |cost: Cost, each: u64| {
+            let others = fleet.devices - connections;
+            [(connections, cost.own), (others, cost.other), (fleet.devices, cost.leader)]
+                .map(|(count, bytes)| times(count * each, bytes))
+        };
+        let (client, filters) =
+            (spread(device.client, 1), spread(device.filter, u64::from(fleet.filters) - 1));
+        let [own_clients, other_clients, claims] =
+            [0, 1, 2].map(|at| sum([client[at], filters[at]]));
+        let workers = fleet.broker_cores_max.min(WORKERS_MAX).ceil() as u64;
+        let buffered = (fleet.deliveries() * fleet.packet_bytes() as f64) as u64;
+        let tls = connection.memory_bytes.saturating_sub(devices.plain_connection_bytes);
+        let cached = waiting.saturating_mul(fleet.packet_bytes()).min(DURABLE_CACHE_BYTES);
+        // An entry is so small that the noise of a measurement can hide it.
+        let entry = MESSAGE_MEMORY_BYTES.max(queues.message_memory_bytes.into());
+        Self {
+            process: sum([traffic.memory_bytes, times(workers, devices.worker_bytes), buffered]),
+            own_clients,
+            tls: if fleet.tls { times(connections, tls) } else { 0 },
+            other_clients,
+            claims,
+            wills: sum(spread(device.will, fleet.wills.into())),
+            queues: sum([cached, waiting.saturating_mul(entry)]),
+        }
+    }
+
+    /// Each part, with its name for people.
+    #[must_use]
+    pub const fn parts(&self) -> [(&'static str, u64); 7] {
+        [
+            ("process and workers", self.process),
+            ("its own clients, with sessions and filters", self.own_clients),
+            ("their TLS", self.tls),
+            ("sessions and filters of the others' clients", self.other_clients),
+            ("claims of all clients", self.claims),
+            ("wills", self.wills),
+            ("queued messages", self.queues),
+        ]
+    }
+
+    pub(super) fn total(&self) -> u64 {
+        sum(self.parts().map(|(_, bytes)| bytes))
+    }
+}
+
+fn sum<const N: usize>(parts: [u64; N]) -> u64 {
+    parts.into_iter().fold(0, u64::saturating_add)
+}
