@@ -67,6 +67,7 @@ fn run(start: &[u64], habit: Habit, rate: u32, churn: u64, mut seed: u64) -> Run
     let (mut clients, brokers) = (start.to_vec(), start.len() as u64);
     let (mut ledger, mut away, mut moved) = (None, Vec::new(), 0);
     let pace = Pace { clients_per_second: rate, is_patient: true };
+    let rate = crate::rollout::pace(rate, start.iter().sum());
     for second in 0..1_000_000 {
         away.extract_if(.., |(at, _)| *at <= second)
             .for_each(|(_, to): (i64, usize)| clients[to] += 1);

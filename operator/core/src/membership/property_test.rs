@@ -158,7 +158,7 @@ impl Run {
                 assert_eq!(self.cluster.voters(), wanted);
                 let mut members: Vec<_> =
                     self.cluster.members.iter().map(|member| member.name.clone()).collect();
-                members.sort();
+                members.sort_by_key(|name| (name.len(), name.clone()));
                 assert_eq!(members, self.desired.brokers);
             }
             Step::Refuse { reason: RefuseReason::QuorumLost, .. } => {
