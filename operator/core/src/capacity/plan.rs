@@ -17,6 +17,10 @@ pub(super) const BROKERS_MIN: u64 = 3;
 pub(super) const BROKERS_MAX: u64 = REPLICAS_MAX as u64;
 /// An estimate for a session, a filter or a will in a snapshot.
 const RECORD_DISK_BYTES: u64 = 64;
+/// What the small will of a clean session counts towards its limit, with its topic and names.
+const KEPT_WILL_BYTES: u64 = 384;
+/// That limit, in percent of the memory budget. A will beyond it doesn't survive its broker.
+const WILLS_PERCENT: u64 = 10;
 /// The clients of a lost broker connect again within this time.
 const RECONNECT_SECONDS: f64 = 30.0;
 /// A silent device sends PINGREQ this often.
@@ -163,6 +167,9 @@ impl Model<'_> {
         let durable =
             DURABLE_CACHE_BYTES as f64 + messages_max as f64 * MESSAGE_MEMORY_BYTES as f64;
         let usable = fleet.with_headroom(expected.memory_bytes as f64).max(2.0 * durable);
+        let kept = if fleet.wills && fleet.qos == 0 { fleet.devices * KEPT_WILL_BYTES } else { 0 };
+        let usable =
+            usable.max(fleet.with_headroom((kept * USABLE_PERCENT / WILLS_PERCENT) as f64));
         let limit = usable * 1e4 / (USABLE_PERCENT * BUDGET_PERCENT) as f64;
         let memory_bytes = round_up(limit, if limit > (4 * GIB) as f64 { GIB } else { 512 * MIB });
         let retained = Retained::default().within(Some(default_budget(memory_bytes))).bytes_max;

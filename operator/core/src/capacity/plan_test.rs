@@ -87,6 +87,21 @@ fn filters_wills_tls_and_workers_cost_memory() {
 }
 
 #[test]
+fn the_wills_of_clean_sessions_fit_their_share_of_the_budget() {
+    let fleet = Fleet {
+        devices: 5_000_000,
+        rate: 0.0,
+        qos: 0,
+        wills: true,
+        tls: false,
+        brokers: Some(15),
+        ..FLEET
+    };
+    let budget = fit::default_budget(planned(fleet).unwrap().per_broker.memory_bytes);
+    assert!(budget / 10 >= 5_000_000 * 384, "{budget}");
+}
+
+#[test]
 fn a_given_number_of_brokers_is_sized_beyond_the_limits_of_a_broker() {
     let plan =
         planned(Fleet { devices: 5_000_000, rate: 0.01, brokers: Some(3), ..FLEET }).unwrap();
