@@ -36,6 +36,8 @@ pub(crate) struct Cluster {
     placement: Arc<Mutex<Placement>>,
     /// Whether sessions live in the workers' memory alone.
     pub(crate) is_in_memory: bool,
+    /// The most sessions that one step of the state serves.
+    pub(crate) sessions_at_once: u64,
     /// Held while records are edited.
     pub(crate) editing: Arc<tokio::sync::Mutex<()>>,
     /// Publishers send nothing new.
@@ -63,6 +65,7 @@ impl Cluster {
             places: Arc::new(Mutex::new(places)),
             placement: Arc::new(Mutex::new(placement)),
             is_in_memory,
+            sessions_at_once: broker_core::durable_sessions::SESSIONS_AT_ONCE,
             editing: Arc::default(),
             is_ending: Arc::default(),
             publishers: Arc::default(),

@@ -120,7 +120,12 @@ pub(crate) async fn start(cluster: &Cluster, place: usize) {
         start,
         seed,
     };
-    let meta = match MetaGroup::start_with(meta_config(&mut random), parts).await {
+    let meta = match MetaGroup::start_with(
+        meta_config(&mut random, cluster.sessions_at_once),
+        parts,
+    )
+    .await
+    {
         Ok(meta) => meta,
         Err(error) => return cluster.history.violate(format!("{id} does not start: {error}")),
     };
@@ -193,11 +198,12 @@ fn start_workers(
     (handles, workers)
 }
 
-fn meta_config(random: &mut Random) -> MetaConfig {
+fn meta_config(random: &mut Random, sessions_at_once: u64) -> MetaConfig {
     let timing = MetaTiming {
         // Few, so that nodes that were away need a snapshot.
         snapshot_entries: 20 + random.below(100),
         kept_entries: random.below(20),
+        sessions_at_once,
         ..MetaTiming::default()
     };
     MetaConfig {

@@ -39,6 +39,9 @@ const FEEDS_EVERY: u64 = 4;
 /// One of so many seeds has devices whose wills are checked.
 const PRESENCE_EVERY: u64 = 3;
 
+/// One of so many seeds has steps so short that its few sessions need slices, as a fleet does.
+const SLICED_EVERY: u64 = 5;
+
 /// Of every eight seeds, these have schemas.
 const SCHEMAS_AT: [u64; 3] = [5, 6, 7];
 
@@ -104,7 +107,10 @@ async fn play(seed: u64, network: Network, history: &History) {
     if is_in_memory {
         history.count(Count::InMemory);
     }
-    let cluster = Cluster::new(network, history.clone(), brokers, is_in_memory, &mut random);
+    let mut cluster = Cluster::new(network, history.clone(), brokers, is_in_memory, &mut random);
+    if seed.is_multiple_of(SLICED_EVERY) {
+        cluster.sessions_at_once = 3;
+    }
     let numbers = Numbers::default();
     spawn(keep_running(cluster.clone()));
     spawn(membership::keep(cluster.clone()));
