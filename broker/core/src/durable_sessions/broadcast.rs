@@ -29,7 +29,8 @@ use crate::types::{ClientId, SubscriptionId};
 /// The most sessions that get a message in one step. All brokers must agree on it.
 pub const SESSIONS_AT_ONCE: u64 = 10_000;
 
-/// The most broadcasts that wait. A further one is refused, as by a full queue.
+/// The most broadcasts that wait. A further one is refused as by a full queue, unless one step can
+/// finish the oldest.
 pub(super) const BROADCASTS_MAX: usize = 1_024;
 
 /// The messages that some sessions are still owed. A snapshot holds this form.
@@ -115,10 +116,14 @@ impl Applying<'_> {
         body: &Arc<Message>,
         owed: u64,
     ) -> KeepCount {
-        let all = &mut self.control.broadcasts;
-        if all.waiting.len() >= BROADCASTS_MAX {
-            return KeepCount { full: owed, ..KeepCount::default() };
+        while self.control.broadcasts.waiting.len() >= BROADCASTS_MAX {
+            let left = self.control.broadcasts.waiting[0].owed;
+            if left > self.store.at_once {
+                return KeepCount { full: owed, ..KeepCount::default() };
+            }
+            self.spread((left + 1) * (LOOK + MESSAGE));
         }
+        let all = &mut self.control.broadcasts;
         let (message, stored) = (Arc::clone(body), Some(incoming.message.clone()));
         all.last += 1;
         all.owed_bytes += owed * message.bytes() as u64;
@@ -311,6 +316,23 @@ mod tests {
         machine.limits.bytes_total_max = 30 * message("all/x", "x", QOS).bytes() as u64;
         let outcomes = [(); 2].map(|()| machine.publish("all/x", "x", QOS));
         assert_eq!(outcomes, [OperationOutcome::Done, OperationOutcome::Full]);
+    }
+
+    #[test]
+    fn a_burst_to_few_sessions_is_not_refused_however_many_wait() {
+        let mut machine = fleet(FEATURE_LEVEL_MAX);
+        for id in ["a", "b", "c"] {
+            let session = session(id, machine.attach(id));
+            machine.subscribe(session, "few", QOS);
+        }
+        machine.store.at_once = 2;
+        let payloads: Vec<_> = (0..BROADCASTS_MAX + 9).map(|number| number.to_string()).collect();
+        for payload in &payloads {
+            assert_eq!(machine.publish("few", payload, QOS), OperationOutcome::Done);
+            machine.store.at_once = 4;
+        }
+        machine.settle(|_| 0);
+        assert_eq!(machine.payloads("b"), payloads);
     }
 
     #[test]
