@@ -15,7 +15,7 @@ use super::record::SessionRecord;
 use super::sessions::{Incoming, KeepCount, entry, terms};
 use super::store::is_indexed;
 use super::sweep::Cursor;
-use super::work::{LOOK, MESSAGE};
+use super::work::{LOOK, MESSAGE, copy_of};
 use super::{SHARDS, SessionKey, shard_of};
 use crate::cluster_state::Feature;
 use crate::codec::packet::SubscriptionOptions;
@@ -28,6 +28,9 @@ use crate::types::{ClientId, SubscriptionId};
 
 /// The most sessions that get a message in one step. All brokers must agree on it.
 pub const SESSIONS_AT_ONCE: u64 = 10_000;
+
+/// Sessions that are served between two looks at the work done.
+const PORTION: u64 = 256;
 
 /// The most broadcasts that wait. A further one is refused as by a full queue, unless one step can
 /// finish the oldest.
@@ -191,11 +194,13 @@ impl Applying<'_> {
             && let Some(oldest) = self.control.broadcasts.waiting.first()
         {
             let Broadcasts { cursor, served, .. } = &self.control.broadcasts;
-            let count = (end - self.control.work.total).div_ceil(LOOK + MESSAGE) as usize;
+            let count =
+                (end - self.control.work.total).div_ceil(LOOK + MESSAGE).min(PORTION) as usize;
             let shard = self.store.shard_at(cursor.shard);
             let (topic, among) = (oldest.message.topic(), (cursor.shard, &shard.table));
             let slots = self.store.read_index().receivers(topic, among, cursor.passed(), count);
             let records = slots.iter().filter_map(|slot| shard.table.at(*slot));
+            self.control.work.total += records.clone().map(|it| copy_of(it)).sum::<u64>();
             let mut keys: Vec<SessionKey> = records.map(|it| it.client_id.clone()).collect();
             drop(shard);
             let last = keys.last().cloned();

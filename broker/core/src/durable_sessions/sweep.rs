@@ -15,7 +15,7 @@ use super::control::Control;
 use super::leave::Farewell;
 use super::record::SessionRecord;
 use super::store::SessionStore;
-use super::work::{CHANGE, LOOK};
+use super::work::{CHANGE, LOOK, copy_of};
 use super::{Ready, SHARDS, SessionKey};
 use crate::cluster_state::Feature;
 use crate::session::UserHash;
@@ -290,15 +290,16 @@ impl Applying<'_> {
         self.control.work.total += records.len() as u64 * LOOK;
         let meant =
             records.iter().filter(|it| sweep.detaches(it) || sweep.ends(it, self.context.policy));
-        let meant: Vec<_> = meant.map(|it| (it.client_id.clone(), it.holder)).collect();
+        let meant: Vec<_> =
+            meant.map(|it| (it.client_id.clone(), it.holder, copy_of(it))).collect();
         drop(shard);
-        for (key, holder) in meant {
+        for (key, holder, copy) in meant {
             self.end_if_doomed(key.as_str());
             if let (Cause::Gone { .. }, Some(holder)) = (&*sweep.cause, holder) {
                 // The process may live after all, and only be out of reach.
                 self.applied.ready.push(Ready { holder, client_id: key.clone() });
                 self.part(key.as_str(), None, Farewell::default(), &[]);
-                self.control.work.total += CHANGE;
+                self.control.work.total += CHANGE + copy;
             }
             if self.control.work.total >= end {
                 return Some(key);

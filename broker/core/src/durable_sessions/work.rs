@@ -7,6 +7,7 @@ use std::any::Any;
 use std::task::{Context, Poll};
 
 use super::control::Control;
+use super::record::SessionRecord;
 use super::store::SessionStore;
 
 /// A look at a session.
@@ -15,6 +16,12 @@ pub(super) const LOOK: u64 = 1;
 pub(super) const MESSAGE: u64 = 4;
 /// A session loses its connection, or it ends, or one of its Subscriptions ends with it.
 pub(super) const CHANGE: u64 = 12;
+
+/// The first change of a session during a snapshot copies both ends of its queue. Brokers take their
+/// snapshots at different times, so a slice always counts that.
+pub(super) fn copy_of(record: &SessionRecord) -> u64 {
+    record.queue.len().min(512) as u64 / 8
+}
 
 /// Something that takes long to free. Drop it on a thread that has the time.
 pub type Garbage = Box<dyn Any + Send>;
