@@ -139,7 +139,10 @@ impl Applying<'_> {
         }
         self.control.delayed.forget(&person);
         self.forget_broadcasts(|topic| has_topic(&person, topic));
-        OperationOutcome::Done
+        // A remnant may hold the user's messages. Its identifier comes first in its shard.
+        let has_remnant =
+            |at| self.store.shard_at(at).iter().next().is_some_and(|it| it.is_remnant());
+        if (0..SHARDS).any(has_remnant) { OperationOutcome::Stale } else { OperationOutcome::Done }
     }
 
     pub(super) fn withdraw(&mut self, session: SessionRef<'_>, seqs: &[u64]) -> OperationOutcome {

@@ -92,3 +92,18 @@ fn an_erasure_of_many_sessions_is_done_only_when_all_have_ended() {
     assert_eq!(machine.one(forget()), OperationOutcome::Done);
     assert_eq!((machine.store.totals().sessions, machine.store.totals().messages), (1, 0));
 }
+
+#[test]
+fn an_erasure_is_done_only_when_a_long_queue_has_gone() {
+    let mut machine = Machine::fleet(1);
+    for _ in 0..150 {
+        machine.publish("all/x", "x", QoS::AtLeastOnce);
+    }
+    let forget = || Operation::Forget { username: "fleet", topics: Vec::new() };
+    assert_eq!(machine.one(forget()), OperationOutcome::Stale);
+    machine.settle(|_| 0);
+    assert_eq!(
+        (machine.one(forget()), machine.store.totals().messages),
+        (OperationOutcome::Done, 0)
+    );
+}
