@@ -8,7 +8,6 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
-use broker_process::atomic_file::sync_parent;
 use broker_process::sync::lock;
 
 /// Files that stay open. The one that was opened first is closed for a further one.
@@ -43,12 +42,14 @@ pub(super) fn file_name(id: u64) -> String {
 #[derive(Debug)]
 pub(super) struct Folder {
     path: PathBuf,
+    /// It stays open: a sync that failed for lack of a descriptor would count as a failed fsync.
+    directory: File,
     open: Mutex<VecDeque<(u64, Arc<File>)>>,
 }
 
 impl Folder {
-    pub(super) fn new(path: &Path) -> Self {
-        Self { path: path.to_owned(), open: Mutex::default() }
+    pub(super) fn new(path: &Path) -> io::Result<Self> {
+        Ok(Self { path: path.to_owned(), directory: File::open(path)?, open: Mutex::default() })
     }
 
     fn file(&self, id: u64, creates: bool) -> io::Result<Arc<File>> {
@@ -93,7 +94,7 @@ impl SegmentFiles for Folder {
 
     fn sync(&self, id: u64) -> io::Result<()> {
         self.file(id, false)?.sync_data()?;
-        sync_parent(&self.path.join(file_name(id)))
+        self.directory.sync_all()
     }
 
     fn cut(&self, id: u64, bytes: u64) -> io::Result<()> {

@@ -75,7 +75,7 @@ impl SpillStore {
     /// # Errors
     /// The folder can't be read, or the thread not be started.
     pub fn open(directory: &Path, cache_bytes_max: u64, random: u64) -> io::Result<Self> {
-        let files = Arc::new(Folder::new(directory));
+        let files = Arc::new(Folder::new(directory)?);
         let segments = Arc::new(Segments::open(files, SEGMENT_BYTES, random)?);
         let is_closed = Arc::<AtomicBool>::default();
         let (own, ends) = (Arc::clone(&segments), Arc::clone(&is_closed));
