@@ -151,7 +151,7 @@ pub(super) async fn keep_sessions<E: Environment>(
             tokio::select! {
                 biased;
                 () = poll_fn(|it| sessions.poll_unfinished(it)), if raft.is_leader() => {}
-                () = E::Runtime::sleep(pause) => {}
+                () = E::Runtime::sleep(pause.saturating_sub(looked_at.elapsed())) => {}
             }
         }
         pause = every;
@@ -160,6 +160,7 @@ pub(super) async fn keep_sessions<E: Environment>(
         }
         if !raft.is_leader() {
             silent.clear();
+            looked_at = InstantOf::<E>::now();
             continue;
         }
         let now = clock.now();
