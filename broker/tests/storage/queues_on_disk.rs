@@ -1,8 +1,11 @@
 //! More messages for sessions that are away than memory is to hold: they lie on the disk.
 
+use std::collections::BTreeSet;
+use std::ffi::OsString;
 use std::fs;
 
 use crate::support::alone::Alone;
+use crate::support::broker::Broker;
 use crate::support::client::{Client, PUBACK, connect, publish_qos1};
 use crate::support::eventually;
 use crate::support::metrics::number;
@@ -107,4 +110,48 @@ fn a_broker_ends_when_a_message_on_its_disk_is_damaged_and_has_it_again_after_a_
     broker.start();
     let mut client = broker.resume("s-0");
     fetch(&mut client, 0, 0..1);
+}
+
+fn segments(broker: &Broker) -> BTreeSet<OsString> {
+    let files = fs::read_dir(broker.raw.data_dir.join("segments")).unwrap();
+    files.map(|file| file.unwrap().file_name()).collect()
+}
+
+fn backend(broker: &Broker) -> Client {
+    eventually("the backend is let in", || {
+        let mut client = Client::plain(broker.process.listener("plain"));
+        client.send(&connect("backend", Some("pump"), b"secret", false));
+        client.receive().filter(|connack| connack.body[1] == 0).map(|_| client)
+    })
+}
+
+#[test]
+fn a_broker_that_missed_a_snapshot_gets_the_segments_and_serves_from_them_after_kill_9() {
+    // More than the log keeps behind a snapshot.
+    const COUNT: u8 = 160;
+    let large = |number: u8| vec![number; 1_000_000];
+    let mut brokers = Broker::cluster_with(3, |raw| raw.sessions.queued_bytes_max = 1 << 30);
+    brokers.iter().for_each(|broker| broker.until_feature_level(7));
+    backend(&brokers[0]).subscribe("kept", 1);
+    brokers[2].process.stop();
+    let mut publisher = brokers[0].plain("publisher");
+    for number in 0..COUNT {
+        eventually("it is kept", || publisher.publish_acknowledged("kept", &large(number)) == 0);
+    }
+    for broker in &brokers[..2] {
+        let first = broker.raw.data_dir.join("log/0000000000000001.log");
+        eventually("the log is cut", || !first.exists());
+        let snapshot = fs::metadata(broker.raw.data_dir.join("snapshots/0.snapshot")).unwrap();
+        assert!(snapshot.len() < 100_000, "it has no bodies");
+    }
+    brokers[2].restart();
+    let queued = r#"durable_queued{unit="messages"}"#;
+    eventually("it has caught up", || brokers[2].metric(queued) >= u64::from(COUNT));
+    assert!(brokers[..2].iter().any(|peer| !segments(peer).is_disjoint(&segments(&brokers[2]))));
+    brokers[2].process.kill();
+    brokers[2].restart();
+    let mut client = backend(&brokers[2]);
+    // One that was published twice may come twice.
+    (0..COUNT).for_each(|number| while client.acknowledged_message() != large(number) {});
+    eventually("the room comes back", || brokers[2].metric("durable_spill_bytes") < 140_000_000);
 }

@@ -152,7 +152,9 @@ impl<E: Environment> Network<E> {
                 if part.is_empty()
                     && let Err(source) = segment.check()
                 {
-                    segments.lost(&MessageLost { bytes: segment.range.bytes(), source });
+                    if source.raw_os_error().is_none() {
+                        segments.lost(&MessageLost { bytes: segment.range.bytes(), source });
+                    }
                     return Err(io::ErrorKind::InvalidData.into());
                 }
                 segment.range.read(offset, SNAPSHOT_PART_BYTES)

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::testing::*;
 use super::*;
-use crate::stored::{FileRange, Sections, Sink};
+use crate::stored::{FileRange, Sink, Source};
 use crate::types::Claim;
 use crate::types::QoS::AtLeastOnce;
 
@@ -70,7 +70,7 @@ fn a_claim_goes_along_with_a_snapshot_and_one_of_before_claims_has_none() {
     let count = bytes.len() as u64;
     let content = FileRange::new(Arc::new(bytes::Bytes::from(bytes)), 0, count);
     let mut reader = content.reader();
-    let snapshot = SessionsSnapshot::read(&mut reader, &mut Sections::new(&content), 2).unwrap();
+    let snapshot = SessionsSnapshot::read(&mut reader, &mut Source::default(), 2).unwrap();
     assert_eq!(reader.left(), 0);
     machine.store = SessionStore::default();
     machine.store.install(snapshot);

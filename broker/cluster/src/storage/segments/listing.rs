@@ -198,7 +198,7 @@ fn had_room(result: io::Result<()>) -> io::Result<bool> {
 }
 
 /// An error of the system, such as a lack of rights, says nothing about a file that exists.
-fn as_damage(error: io::Error, id: u64, offset: u64) -> io::Error {
+pub(super) fn as_damage(error: io::Error, id: u64, offset: u64) -> io::Error {
     match error.raw_os_error().is_none() || error.kind() == io::ErrorKind::NotFound {
         true => io::Error::other(SegmentDamaged { id, offset }),
         false => error,

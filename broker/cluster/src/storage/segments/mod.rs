@@ -54,8 +54,9 @@ impl Listed {
     /// Reads all of it. Blocks.
     ///
     /// # Errors
-    /// [`SegmentDamaged`].
+    /// [`SegmentDamaged`], or the reason why the file can't be opened.
     pub fn check(&self) -> io::Result<()> {
+        self.range.read(0, 1).map_err(|error| listing::as_damage(error, self.id, 0))?;
         let damaged = |offset| io::Error::other(SegmentDamaged { id: self.id, offset });
         check_records(&self.range).map_err(damaged)
     }
