@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::PAYLOAD_BYTES;
 use crate::brokers::{Brokers, Node};
-use crate::load::{self, BrokerCost, NothingDelivered, Plan, Settings, Spread, Topology};
+use crate::load::{self, BrokerCost, NothingDelivered, Plan, Refused, Settings, Spread, Topology};
 use crate::process::usage;
 use crate::target::Version;
 
@@ -15,6 +15,8 @@ use crate::target::Version;
 const LARGE_BYTES: usize = 8192;
 /// Pairs at full speed: three for each broker.
 const SATURATING_PAIRS: usize = 9;
+/// How often a disturbed measurement is repeated.
+const REPEATS_MAX: u32 = 3;
 
 /// The loads to run.
 pub(super) struct Traffic<'a> {
@@ -107,13 +109,22 @@ pub(crate) fn durable_cores(
 fn run(settings: &Settings) -> Result<(f64, BrokerCost)> {
     let sessions = if settings.is_durable { "durable" } else { "live" };
     let name = format!("QoS {}, {sessions}, {} B", settings.qos, settings.payload_bytes);
-    let report = match load::run(settings) {
-        // A slow fsync or an election can outlast a short measurement.
-        Err(error) if error.is::<NothingDelivered>() => {
-            load::run(&Settings { length: settings.length * 10, ..settings.clone() })
-        }
-        report => report,
-    };
+    let mut report = load::run(settings);
+    for attempt in 1..=REPEATS_MAX {
+        let Err(error) = &report else { break };
+        // A slow fsync or an election can outlast a short measurement, or a proposal's time.
+        let length = if error.is::<NothingDelivered>() {
+            settings.length * 10
+        } else if error.downcast_ref::<Refused>() == Some(&Refused::UNCONFIRMED) {
+            settings.length
+        } else {
+            break;
+        };
+        eprintln!("{name} is measured again: {error:#}");
+        // Late messages of the last attempt must not reach this one.
+        let topic = format!("{}/{attempt}", settings.topic);
+        report = load::run(&Settings { length, topic, ..settings.clone() });
+    }
     let report = report.with_context(|| name.clone())?;
     let cost = report.broker.context("no broker runs")?;
     let rate = report.messages_per_second;

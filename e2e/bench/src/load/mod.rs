@@ -24,7 +24,7 @@ pub use receiver::{Receiver, Windows};
 pub(crate) use report::NothingDelivered;
 pub use report::{BrokerCost, Report};
 pub use sender::Sender;
-pub(crate) use sender::check_puback;
+pub(crate) use sender::{Refused, check_puback};
 
 use crate::output::OutputArgs;
 use crate::process::{allow_connections, usage};

@@ -80,7 +80,21 @@ pub(crate) fn check_puback(frame: Frame<'_>) -> Result<()> {
 
 #[inline]
 fn check_accepted(ack: Ack) -> Result<()> {
-    let code = ack.reason.as_u8();
-    ensure!(!ack.reason.is_error(), "the broker refused a message with reason {code:#04x}");
+    ensure!(!ack.reason.is_error(), Refused(ack.reason.as_u8()));
     Ok(())
+}
+
+/// The error of a refused message, with its reason code.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Refused(u8);
+
+impl Refused {
+    /// The commit's outcome is unknown, as after an election.
+    pub(crate) const UNCONFIRMED: Self = Self(0x83);
+}
+
+impl std::fmt::Display for Refused {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "the broker refused a message with reason {:#04x}", self.0)
+    }
 }
