@@ -200,12 +200,12 @@ impl Applying<'_> {
             let (topic, among) = (oldest.message.topic(), (cursor.shard, &shard.table));
             let slots = self.store.read_index().receivers(topic, among, cursor.passed(), count);
             let records = slots.iter().filter_map(|slot| shard.table.at(*slot));
-            self.control.work.total += records.clone().map(|it| copy_of(it)).sum::<u64>();
+            let copies = records.clone().map(|it| copy_of(it)).sum::<u64>();
             let mut keys: Vec<SessionKey> = records.map(|it| it.client_id.clone()).collect();
             drop(shard);
             let last = keys.last().cloned();
             keys.retain(|key| served.value(key).is_none_or(|had| *had < oldest.number));
-            self.control.work.total += (slots.len() - keys.len()) as u64 * MESSAGE;
+            self.control.work.total += copies + (slots.len() - keys.len()) as u64 * MESSAGE;
             self.serve(0, &keys);
             self.control.broadcasts.cursor.pass(last);
             if self.control.broadcasts.cursor.shard == SHARDS {
