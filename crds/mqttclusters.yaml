@@ -1782,7 +1782,7 @@ spec:
                     -
                       acknowledgePlaintext: false
                       limits:
-                        connections: 100000
+                        connections: 0
                         connectionsPerSecond: 0
                       name: "tls"
                       port: 8883
@@ -1818,9 +1818,9 @@ spec:
                         description: "Limits on each broker."
                         properties:
                           connections:
-                            description: "How many connections may be open at once. Default: `100000`."
+                            description: "How many connections may be open at once. 0: one for each 8 KiB of the broker's memory budget,\nand at least 100,000. Default: `0`."
                             maximum: 10000000.0
-                            minimum: 1.0
+                            minimum: 0.0
                             type: "integer"
                           connectionsPerSecond:
                             description: "How many connections may be opened each second. 0: as many as the broker can take beside its\nother work. Default: `0`."
@@ -2129,13 +2129,13 @@ spec:
                   type: "object"
                 replicas:
                   default: 3
-                  description: "How many brokers: 1, or 3 to 7. Each serves clients and keeps a copy of all state; how many\nof them vote is said by `voters`."
+                  description: "How many brokers: 1, or 3 to 15. Each serves clients and keeps a copy of all state; how many\nof them vote is said by `voters`."
                   format: "int32"
                   type: "integer"
                   x-kubernetes-validations:
                     -
-                      message: "replicas must be 1, or 3 to 7: of two brokers neither can go on without the other, so two fail more often than one"
-                      rule: "self == 1 || (self >= 3 && self <= 7)"
+                      message: "replicas must be 1, or 3 to 15: of two brokers neither can go on without the other, so two fail more often than one"
+                      rule: "self == 1 || (self >= 3 && self <= 15)"
                 resources:
                   default: {}
                   description: "The broker container's requests and limits. Where neither names `cpu` or `memory`, it requests 100m\nand 256Mi, unless an operator before 0.2.0 made the cluster."
@@ -2193,7 +2193,7 @@ spec:
                 rollout:
                   default:
                     attempt: 0
-                    clientsMovedPerSecond: 200
+                    clientsMovedPerSecond: 0
                     minimumStable: "10s"
                     onFailure: "Revert"
                     paused: false
@@ -2208,10 +2208,10 @@ spec:
                       minimum: 0.0
                       type: "integer"
                     clientsMovedPerSecond:
-                      default: 200
-                      description: "How many clients are moved away each second before their broker is restarted or removed: it\ntakes no new ones meanwhile, and is not restarted before all have gone. No effect where there\nis no other broker for them. It is also the pace at which the load is evened out."
+                      default: 0
+                      description: "How many clients are moved away each second before their broker is restarted or removed: it\ntakes no new ones meanwhile, and is not restarted before all have gone. No effect where there\nis no other broker for them. It is also the pace at which the load is evened out. 0: the pace\nthat moves all clients in ten minutes, and at least 200."
                       maximum: 100000.0
-                      minimum: 1.0
+                      minimum: 0.0
                       type: "integer"
                     holdFeatureLevel:
                       description: "Whether the cluster stays at its present feature level, so that an upgrade can be taken back.\nSetting it and taking it away each restart the brokers, one at a time."
