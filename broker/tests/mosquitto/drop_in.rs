@@ -175,13 +175,11 @@ fn a_shared_subscription_is_no_way_around_a_denial() {
 }
 
 #[test]
-fn a_queue_limit_beyond_that_of_durable_sessions_gets_a_warning() {
-    for (persistence, count, warns) in
-        [(true, 0, true), (true, 65_536, true), (true, 65_535, false), (false, 0, false)]
-    {
-        let lines = format!("persistence {persistence}\nmax_queued_messages {count}\n");
+fn a_queue_limit_beyond_the_packet_identifiers_is_taken_without_a_warning() {
+    for count in [0, 65_536] {
+        let lines = format!("persistence true\nmax_queued_messages {count}\n");
         let (_, output) = test_config(&Mosquitto::new(), &lines);
-        assert_eq!(output.contains("m.conf:4: max_queued_messages"), warns, "{lines}{output}");
+        assert!(!output.contains("m.conf:4"), "{lines}{output}");
     }
 }
 
