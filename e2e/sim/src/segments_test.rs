@@ -241,7 +241,7 @@ fn copies(disk: &Disk, text: &str) -> usize {
 fn segments_are_half_alive_and_a_queue_that_stands_still_is_not_written_again() {
     let disk = disk(1);
     let mut node = finished(&disk);
-    assert!(copies(&disk, "<") / 5 < 2 * node.queue().unwrap().len());
+    assert!(copies(&disk, "><0") / 4 < 2 * node.queue().unwrap().len());
     let written = |node: &Node| node.segments.stats().spilled_bytes.load(Ordering::Relaxed);
     let (before, snapshot) = (written(&node), node.snapshot().unwrap());
     assert_eq!(written(&node), before);
@@ -255,13 +255,13 @@ fn after_an_erasure_the_segments_keep_only_what_waits() {
     let disk = disk(1);
     let mut node = finished(&disk);
     let waiting = node.queue().unwrap().len();
-    assert!(copies(&disk, "<") / 5 > waiting);
+    assert!(copies(&disk, "><0") / 4 > waiting);
     node.segments.erased();
     for _ in 0..4 {
         node.snapshot().unwrap();
         node = Node::start(&disk).unwrap();
     }
-    assert_eq!(copies(&disk, "<") / 5, waiting);
+    assert_eq!(copies(&disk, "><0") / 4, waiting);
     node.assert_whole();
 }
 

@@ -82,8 +82,9 @@ impl<'a> Fields<'a> {
         Some((seconds > 0).then(|| Millis(seconds.saturating_mul(1_000))))
     }
 
+    /// No text of MQTT has U+0000.
     fn text(&mut self, length: u16) -> Option<&'a str> {
-        std::str::from_utf8(self.take(length.into())?).ok()
+        std::str::from_utf8(self.take(length.into())?).ok().filter(|text| !text.contains('\0'))
     }
 
     /// A text behind its length.

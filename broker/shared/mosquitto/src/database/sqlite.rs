@@ -58,11 +58,13 @@ impl<'a> Row<'a> {
         }
     }
 
-    /// `None` unless the value is stored as text, or NULL.
+    /// `None` unless the value is stored as text without U+0000, or NULL.
     pub(super) fn text(&self, column: &str) -> Option<&'a str> {
         match self.value(column) {
             Value::Null => Some(""),
-            Value::Bytes(bytes) => std::str::from_utf8(bytes).ok(),
+            Value::Bytes(bytes) => {
+                std::str::from_utf8(bytes).ok().filter(|text| !text.contains('\0'))
+            }
             Value::Integer(_) | Value::Real(_) => None,
         }
     }
