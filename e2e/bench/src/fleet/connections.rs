@@ -56,6 +56,9 @@ impl Rig {
     }
 }
 
+/// With 15,000 devices, Mosquitto has left one without its SUBACK for 20 seconds.
+const RETURNING_MAX: u32 = 3_000;
+
 /// One broker and Mosquitto take turns, with the same mosquitto.conf.
 pub(super) fn returning(args: &FleetArgs, table: &mut Table) -> Result<()> {
     let mut probe = std::process::Command::new(&args.mosquitto);
@@ -69,7 +72,8 @@ pub(super) fn returning(args: &FleetArgs, table: &mut Table) -> Result<()> {
             alike::start_one(Version::V311, name, program, folder.path(), &lines)
         });
         let brokers = brokers.collect::<Result<Vec<_>>>()?;
-        let reports = alike::returning(args.connections as usize, &brokers, ROUNDS)?;
+        let devices = args.connections.min(RETURNING_MAX) as usize;
+        let reports = alike::returning(devices, &brokers, ROUNDS)?;
         let mut micros = reports.iter().filter_map(|report| report.cpu_micros_per_device);
         let own = micros.next().context("no broker was measured")?;
         let what =
