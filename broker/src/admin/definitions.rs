@@ -65,7 +65,10 @@ fn define(view: &View, kind: IntegrationKind, name: &str) -> Option<IntegrationD
                 ..empty(RecordKey::of::<BridgeRecord>(name))?
             }
         }
-        IntegrationKind::Schema | IntegrationKind::Extension | IntegrationKind::Unknown => {
+        IntegrationKind::Schema
+        | IntegrationKind::Extension
+        | IntegrationKind::Stream
+        | IntegrationKind::Unknown => {
             return None;
         }
     })

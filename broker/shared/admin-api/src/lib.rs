@@ -40,6 +40,7 @@ mod rule_trial;
 mod schemas;
 mod status;
 mod stored_messages;
+mod streams;
 mod subscriptions;
 mod timeline;
 mod topic_tree;
@@ -129,6 +130,10 @@ pub use status::{
 pub use stored_messages::{
     DelayedId, DelayedQuery, DelayedRequest, DelayedSummary, EntryDeleted, Listing, MessageContent,
     MessageProperty, MessageSummary, PublishAnswer, PublishRequest, RetainedQuery, RetainedRequest,
+};
+pub use streams::{
+    StreamBacklog, StreamGroupRequest, StreamGroupStatus, StreamList, StreamMessage, StreamPage,
+    StreamPoint, StreamQuery, StreamRewindRequest, StreamSeries, StreamSeriesQuery, StreamStatus,
 };
 pub use subscriptions::{
     SharedGroup, SharedGroupMember, SharedGroupQuery, SubscriberSummary, SubscriptionKey,

@@ -60,7 +60,7 @@ pub struct MessageWay {
     pub delay_seconds: Option<u32>,
     /// What happens to the topic's retained message.
     pub retained: Option<WayRetained>,
-    /// The rules and bridges whose filters match.
+    /// The rules, bridges and streams whose filters match.
     pub integrations: Vec<WayIntegration>,
     /// Shared groups, then sessions. Sessions that don't get the message come first.
     pub receivers: Vec<WayReceiver>,
@@ -102,10 +102,10 @@ pub enum WayRetained {
     Refused,
 }
 
-/// A rule or a bridge whose filter matches.
+/// A rule, a bridge or a stream whose filter matches.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WayIntegration {
-    /// Rule or bridge.
+    /// Rule, bridge or stream.
     pub kind: IntegrationKind,
     /// Its name.
     pub name: String,
@@ -115,7 +115,7 @@ pub struct WayIntegration {
     pub why: String,
 }
 
-/// What a rule or a bridge does with a message.
+/// What a rule, a bridge or a stream does with a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum WayIntegrationOutcome {
@@ -129,6 +129,10 @@ pub enum WayIntegrationOutcome {
     Failed,
     /// Its queue is full.
     Dropped,
+    /// The stream keeps the message.
+    Stored,
+    /// The stream is full, so the publisher is refused.
+    Refused,
 }
 
 /// A session, or a shared group, whose filter matches.

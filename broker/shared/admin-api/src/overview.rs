@@ -94,6 +94,8 @@ pub enum ProblemSubject {
     Schema,
     /// An extension.
     Extension,
+    /// A stream, or one of its groups.
+    Stream,
     /// Clients that lose messages.
     Clients,
     /// An object that the operator manages.

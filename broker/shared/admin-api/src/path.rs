@@ -202,3 +202,13 @@ pub const FLAGGED_DISCARD: &str = "/v1/schemas/flagged/discard";
 pub const EXTENSIONS: &str = "/v1/extensions";
 /// `POST` [`crate::ExtensionRequest`]: a gathered [`crate::ExtensionDetail`].
 pub const EXTENSION: &str = "/v1/extensions/read";
+/// `GET`: [`crate::StreamList`]. On any broker.
+pub const STREAMS: &str = "/v1/streams";
+/// `POST` [`crate::StreamQuery`]: [`crate::StreamPage`]. On any broker.
+pub const STREAMS_READ: &str = "/v1/streams/read";
+/// `POST` [`crate::StreamSeriesQuery`]: [`crate::StreamSeries`]. On any broker.
+pub const STREAMS_SERIES: &str = "/v1/streams/series";
+/// `POST` [`crate::StreamRewindRequest`]: [`crate::StreamGroupStatus`]. On any broker.
+pub const STREAM_GROUPS_REWIND: &str = "/v1/streams/groups/rewind";
+/// `POST` [`crate::StreamGroupRequest`]: [`crate::EntryDeleted`]. On any broker.
+pub const STREAM_GROUPS_DELETE: &str = "/v1/streams/groups/delete";

@@ -1,4 +1,4 @@
-//! The state of rules, sinks, bridges, schemas and extensions, and dead letters.
+//! The state of rules, sinks, bridges, schemas, extensions and streams, and dead letters.
 
 use std::collections::BTreeMap;
 use std::ops::AddAssign;
@@ -6,7 +6,7 @@ use std::ops::AddAssign;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{ExtensionTally, SchemaTally};
+use crate::{ExtensionTally, SchemaTally, StreamBacklog, StreamStatus};
 
 /// The kinds of integration.
 #[derive(
@@ -36,6 +36,8 @@ pub enum IntegrationKind {
     Schema,
     /// A WebAssembly module. Only a broker's status lists it among the integrations.
     Extension,
+    /// Keeps messages for replay. Only a broker's status lists it among the integrations.
+    Stream,
     /// A kind that a newer broker knows.
     #[serde(other)]
     Unknown,
@@ -51,6 +53,7 @@ impl IntegrationKind {
             Self::Bridge => "bridge",
             Self::Schema => "schema",
             Self::Extension => "extension",
+            Self::Stream => "stream",
             Self::Unknown => "unknown",
         }
     }
@@ -106,6 +109,12 @@ pub struct IntegrationStatus {
     /// An extension's counters on this broker.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub extension: Option<ExtensionTally>,
+    /// A stream's contents and groups, in the whole cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stream: Option<StreamStatus>,
+    /// What a rule has yet to take from its stream into its queue, in the whole cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backlog: Option<StreamBacklog>,
 }
 
 impl IntegrationStatus {
@@ -138,6 +147,9 @@ impl IntegrationStatus {
         if let (Some(ours), Some(theirs)) = (&mut self.extension, &other.extension) {
             ours.add(theirs);
         }
+        let streams = self.stream.iter().chain(&other.stream);
+        self.stream = streams.max_by_key(|stream| (stream.appended, stream.refused)).cloned();
+        self.backlog = self.backlog.iter().chain(&other.backlog).max_by_key(|it| it.lag).cloned();
         // A broker that lags has counted fewer drops.
         let later = |both: [Option<QueueStatus>; 2]| {
             both.into_iter().flatten().max_by_key(|queue| (queue.dropped, queue.messages))
