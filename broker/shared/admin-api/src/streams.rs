@@ -24,6 +24,8 @@ pub struct StreamStatus {
     pub age_seconds_max: Option<u64>,
     /// Whether it refuses new messages at `bytes_max`. Otherwise it drops the oldest.
     pub refuses_when_full: bool,
+    /// Whether it is full now, and has refused messages.
+    pub refusing: bool,
     /// When the oldest message arrived, Unix seconds.
     pub oldest_at: Option<i64>,
     /// When the newest message arrived, Unix seconds.
