@@ -301,6 +301,7 @@ pub(crate) fn listener(options: &Options, name: &str, protocol: Protocol) -> Lis
         },
         websocket_origins: Vec::new(),
         http_dir: None,
+        http_publish: false,
         certificate_username: Default::default(),
         tls: None,
         policy: None,

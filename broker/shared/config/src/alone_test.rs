@@ -75,6 +75,10 @@ fn only_a_listener_of_the_http_api_has_a_folder_and_it_has_no_proxy_header() {
     assert_eq!(refusal(&raw), None);
     raw.listeners[0].proxy_protocol = true;
     assert!(refusal(&raw).unwrap().contains("PROXY header"));
+    raw.listeners[0].http_publish = true;
+    assert!(refusal(&raw).unwrap().contains("without http_dir"));
+    raw.listeners[0].http_dir = None;
+    assert_eq!(refusal(&raw), None);
 }
 
 #[test]

@@ -33,6 +33,8 @@ pub struct Listener {
     pub websocket_origins: Vec<String>,
     /// The folder whose files an HTTP listener serves.
     pub http_dir: Option<PathBuf>,
+    /// Whether an HTTP listener takes messages, in place of serving Mosquitto's HTTP API.
+    pub http_publish: bool,
     /// What in a certificate is the user name.
     pub certificate_username: CertificateUsername,
     /// Files of its own; `None`: those of all.
@@ -96,7 +98,12 @@ impl Listener {
 
     /// Whether anything is said on a connection before MQTT.
     pub fn has_handshake(&self) -> bool {
-        self.protocol.is_tls() || self.protocol.is_websocket() || self.proxy_protocol
+        self.protocol != Protocol::Mqtt || self.proxy_protocol
+    }
+
+    /// Whether it serves Mosquitto's HTTP API, whose connections reach no worker.
+    pub fn serves_http_api(&self) -> bool {
+        self.protocol.is_http() && !self.http_publish
     }
 
     /// Whether this way of proving an identity is open here.
@@ -138,7 +145,7 @@ pub enum Protocol {
     Ws,
     /// MQTT over WebSocket over TLS.
     Wss,
-    /// No MQTT, but Mosquitto's HTTP API and the files of `http_dir`.
+    /// HTTP: messages with `http_publish`, or else Mosquitto's HTTP API and the files of `http_dir`.
     Http,
     /// The same over TLS.
     Https,
@@ -150,7 +157,7 @@ impl Protocol {
         matches!(self, Self::Mqtts | Self::Wss | Self::Https)
     }
 
-    /// Whether it serves Mosquitto's HTTP API in place of MQTT.
+    /// Whether it speaks HTTP in place of MQTT.
     pub fn is_http(self) -> bool {
         matches!(self, Self::Http | Self::Https)
     }

@@ -27,9 +27,12 @@ pub enum ListenerError {
     /// The HTTP API knows its callers by name and password alone.
     #[error(
         "serves the HTTP API, which takes neither a PROXY header nor a user name from a certificate: \
-         remove those settings"
+         remove those settings, or set http_publish to take messages"
     )]
     NotForHttp,
+    /// Messages by HTTP on a listener that serves something else.
+    #[error("has http_publish: use protocol \"http\" or \"https\" without http_dir, or remove it")]
+    HttpPublish,
     /// The operator and a file would both give the policy.
     #[error(
         "has [listeners.policy], which is for a broker that stands alone: in a \
@@ -44,7 +47,7 @@ pub enum ListenerError {
     SubjectWithoutX509,
     /// A proxy's word about TLS where there is no proxy, or where the listener has the certificate itself.
     #[error(
-        "has proxy_tls: set proxy_protocol, use protocol \"mqtt\" or \"ws\", and remove \
+        "has proxy_tls: set proxy_protocol, use protocol \"mqtt\", \"ws\" or \"http\", and remove \
          certificate_username, as a proxy tells only the common name"
     )]
     ProxyTls,

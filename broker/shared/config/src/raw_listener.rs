@@ -59,6 +59,10 @@ pub struct RawListener {
     /// The folder whose files a listener with protocol `http` or `https` serves.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub http_dir: Option<PathBuf>,
+    /// Whether a listener with protocol `http` or `https` takes `POST /topics/TOPIC` and
+    /// `GET /retained/TOPIC`. Without it, the listener serves Mosquitto's HTTP API, which only reads.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub http_publish: bool,
     /// What in a certificate is the user name, where x509 is allowed: its common name (default), or
     /// its whole subject.
     #[serde(default, skip_serializing_if = "is_default")]

@@ -65,6 +65,7 @@ fn listener(raw: &RawListener, config: &RawConfig) -> Result<Listener, ConfigErr
         client_certificates,
         websocket_origins: raw.websocket_origins.clone(),
         http_dir: raw.http_dir.clone(),
+        http_publish: raw.http_publish,
         certificate_username: raw.certificate_username,
         tls,
         policy: raw.policy.clone().map(|paths| ListenerPolicy { realm: name[..].into(), paths }),
@@ -113,8 +114,11 @@ fn own_keys(raw: &RawListener, is_alone: bool) -> Result<(), ListenerError> {
     if raw.http_dir.is_some() && !raw.protocol.is_http() {
         return Err(ListenerError::FolderWithoutHttp { protocol });
     }
+    if raw.http_publish && (!raw.protocol.is_http() || raw.http_dir.is_some()) {
+        return Err(ListenerError::HttpPublish);
+    }
     let is_for_mqtt = raw.proxy_protocol || raw.authentication.contains(&Authentication::X509);
-    if raw.protocol.is_http() && is_for_mqtt {
+    if raw.protocol.is_http() && !raw.http_publish && is_for_mqtt {
         return Err(ListenerError::NotForHttp);
     }
     if raw.tls.is_some() && !raw.protocol.is_tls() {

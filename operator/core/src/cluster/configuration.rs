@@ -216,6 +216,7 @@ fn raw_listener(listener: &api::Listener, placement: &Placement) -> RawListener 
         proxy_protocol: false,
         proxy_tls: false,
         http_dir: None,
+        http_publish: false,
         authentication: listener
             .authentication_methods()
             .iter()

@@ -90,6 +90,7 @@ impl Translator<'_> {
             client_certificates: Some(client_certificates),
             websocket_origins: self.origins(listener, protocol),
             http_dir: self.http_dir(listener, protocol),
+            http_publish: false,
             certificate_username: certificate_username(listener),
             tls: own_files(listener),
             policy: None,
