@@ -1,5 +1,5 @@
 //! What all tests and benchmarks share: waiting, processes, certificates, HTTP, optional programs,
-//! ports that no other test has, stored data, and small extensions. IO.
+//! ports that no other test has, stored data, small extensions, and the checker of streams. IO.
 
 pub mod certificates;
 pub mod guest;
@@ -8,6 +8,7 @@ mod openssl;
 mod optional;
 mod ports;
 mod process;
+pub mod replays;
 mod stored;
 mod wait;
 
