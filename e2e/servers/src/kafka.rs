@@ -11,6 +11,9 @@ use test_kit::{free_port, program, tool};
 use crate::server::{Server, Site, run};
 use crate::{PASSWORD, Proxy, USER};
 
+/// Java's options for a quick start.
+const QUICK: &str = "-Xmx512m -XX:TieredStopAtLevel=1 -XX:+UseSerialGC";
+
 /// Kafka, which creates a topic with three partitions at its first use. [`Server::port`] has
 /// neither TLS nor a login.
 pub struct Kafka {
@@ -23,6 +26,11 @@ pub struct Kafka {
 impl Kafka {
     /// Starts the server; `None` if Java, `kcat` or the jars are missing.
     pub fn start() -> Option<Self> {
+        Self::start_with(QUICK, "")
+    }
+
+    /// The same with these options of Java, and further lines of settings.
+    pub fn start_with(options: &str, more: &str) -> Option<Self> {
         let (java, kcat, jars) = (program("java"), program("kcat"), tool("kafka"));
         let (_, _, _, site) = (java?, kcat?, jars?, Site::new());
         let read = |name| fs::read_to_string(site.path(name)).expect("own file");
@@ -39,9 +47,9 @@ impl Kafka {
             user = USER,
             password = PASSWORD,
         );
-        site.write("kafka.properties", &settings);
+        site.write("kafka.properties", &(settings + more));
         format(&site, "ZHVubGluLXRlc3Qta2Fmaw");
-        let serve = run_java(&site, "kafka.Kafka kafka.properties");
+        let serve = run_java(&site, options, "kafka.Kafka kafka.properties");
         // Kafka has no logger among these jars. It opens its port when it is ready.
         Some(Self { server: site.serve(serve, "", Signal::KILL), link })
     }
@@ -76,10 +84,9 @@ impl Kafka {
     }
 }
 
-fn run_java(site: &Site, arguments: &str) -> Command {
+fn run_java(site: &Site, options: &str, arguments: &str) -> Command {
     let (java, jars) = program("java").zip(tool("kafka")).expect("found at the start");
-    let quick = format!("-Xmx512m -XX:TieredStopAtLevel=1 -XX:+UseSerialGC {arguments}");
-    let mut command = site.command(java, &quick);
+    let mut command = site.command(java, &format!("{options} {arguments}"));
     command.env("CLASSPATH", jars.join("*"));
     command
 }
@@ -90,7 +97,7 @@ fn format(site: &Site, cluster_id: &str) {
          -S SCRAM-SHA-256=[name={USER},password={PASSWORD}]
          -S SCRAM-SHA-512=[name={USER},password={PASSWORD}]"
     );
-    run(&mut run_java(site, &arguments), "");
+    run(&mut run_java(site, QUICK, &arguments), "");
 }
 
 /// Administers a Kafka server at an address without TLS. A tool would take long to start.
@@ -109,8 +116,24 @@ impl KafkaAdmin {
 
     /// The number of records in a topic's first partition; `None` until that has a leader.
     pub fn count(&self, topic: &str) -> Option<u64> {
-        let (no_replica, first, latest) = ([0xff; 4], [0; 4], [0xff; 8]);
-        let list_offsets = [&no_replica[..], &Self::ONE, &text(topic), &Self::ONE, &first, &latest];
+        self.offset_at(topic, -1)
+    }
+
+    /// Looks up the first record from a time in Unix milliseconds, and fetches its batch. Returns the
+    /// bytes of the answer; `None` if there is no such record.
+    pub fn fetch_from(&self, topic: &str, millis: i64) -> Option<usize> {
+        let offset = self.offset_at(topic, millis)?.to_be_bytes();
+        let (no_replica, no_wait, first) = ([0xff; 4], [0; 4], [0; 4]);
+        // Kafka gives one whole batch, however small the limits are.
+        let limits = [&no_replica[..], &no_wait, &Self::ONE, &Self::ONE, &[0]].concat();
+        let partition = [&first[..], &offset, &Self::ONE].concat();
+        Some(self.ask((1, 4), &[&limits, &Self::ONE, &text(topic), &Self::ONE, &partition]).len())
+    }
+
+    /// The time -1 stands for the end.
+    fn offset_at(&self, topic: &str, millis: i64) -> Option<u64> {
+        let (no_replica, first, time) = ([0xff; 4], [0; 4], millis.to_be_bytes());
+        let list_offsets = [&no_replica[..], &Self::ONE, &text(topic), &Self::ONE, &first, &time];
         i64::from_be_bytes(*self.ask((2, 1), &list_offsets).last_chunk()?).try_into().ok()
     }
 

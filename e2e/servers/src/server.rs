@@ -89,6 +89,11 @@ impl Server {
         self.site.folder.path()
     }
 
+    /// The process's identifier, while it runs.
+    pub fn pid(&self) -> Option<u32> {
+        self.child.as_ref().map(|child| child.id())
+    }
+
     /// Settings that trust the server's certificate.
     pub fn tls(&self) -> RemoteTls {
         RemoteTls { ca_file: Some(self.site.path("ca.pem")), ..RemoteTls::default() }
