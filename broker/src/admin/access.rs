@@ -39,6 +39,7 @@ async fn explain(
         AccessAction::Receive => (Action::Receive, as_name()),
         AccessAction::Subscribe => (Action::Subscribe, as_filter()),
         AccessAction::Unsubscribe => (Action::Unsubscribe, as_filter()),
+        AccessAction::Replay => (Action::Replay, as_filter()),
     };
     if let Some(problem) = problem {
         return Err(Refusal::new(Reason::InvalidField, format!("the topic is invalid: {problem}")));

@@ -182,6 +182,8 @@ pub enum RuleAction {
     Subscribe,
     /// It unsubscribes from it.
     Unsubscribe,
+    /// It reads its past from an MqttStream. No default access allows this.
+    Replay,
 }
 
 /// How a rule's topics compare with the topic filter of a subscription.
@@ -206,7 +208,7 @@ pub struct AclRule {
     /// Whether it allows or denies.
     pub effect: Effect,
     /// What is allowed or denied.
-    #[schemars(length(min = 1, max = 4))]
+    #[schemars(length(min = 1, max = 5))]
     #[schemars(extend("x-kubernetes-list-type" = "set"))]
     pub actions: Vec<RuleAction>,
     /// The topics, with the wildcards + and # and with %u and %c for the user's and the client's

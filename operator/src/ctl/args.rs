@@ -193,6 +193,7 @@ pub(super) enum Action {
     Subscribe,
     Receive,
     Unsubscribe,
+    Replay,
 }
 
 #[derive(Debug, Args)]

@@ -100,6 +100,7 @@ fn request(args: &CanArgs, user: Option<&MqttUser>) -> AccessRequest {
             Action::Subscribe => AccessAction::Subscribe,
             Action::Receive => AccessAction::Receive,
             Action::Unsubscribe => AccessAction::Unsubscribe,
+            Action::Replay => AccessAction::Replay,
         },
         topic: args.topic.clone(),
         assume: args

@@ -15,6 +15,8 @@ pub enum AccessAction {
     Subscribe,
     /// Unsubscribing from a Topic Filter.
     Unsubscribe,
+    /// Reading the past of a stream, with a Topic Filter or a Topic Name.
+    Replay,
 }
 
 /// Asks the policy in force. It changes nothing.

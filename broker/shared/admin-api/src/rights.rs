@@ -247,6 +247,8 @@ pub enum AclAction {
     Unsubscribe,
     /// A client unsubscribes from exactly this filter.
     UnsubscribeLiteral,
+    /// A client reads the past of these topics from a stream.
+    Replay,
 }
 
 /// Creates or changes a user.

@@ -29,6 +29,8 @@ pub enum Access {
     Deny,
     /// To subscribe, without receiving. Only mosquitto-go-auth knows it.
     Subscribe,
+    /// To read the past of a stream, as far as other lines let it receive. Only Dunlin knows it.
+    Replay,
 }
 
 /// The program that a file was written for.
@@ -196,10 +198,11 @@ fn rule(dialect: Dialect, kind: &str, text: &str) -> Result<AclRule, Problem> {
                 "write" => Access::Write,
                 "readwrite" => Access::ReadWrite,
                 "deny" => Access::Deny,
+                "replay" => Access::Replay,
                 "subscribe" if dialect == Dialect::GoAuth => Access::Subscribe,
                 _ => {
                     return Err(format!(
-                        "{word:?} is none of read, write, readwrite and deny; write one before a \
+                        "{word:?} is none of read, write, readwrite, replay and deny; write one before a \
                          topic that holds a space"
                     )
                     .into());

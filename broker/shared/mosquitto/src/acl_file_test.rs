@@ -38,7 +38,7 @@ fn every_bad_line_is_named_with_what_to_write() {
         problems(text),
         [
             "acl:1: topic has no topic; write one",
-            "acl:2: \"foo\" is none of read, write, readwrite and deny; write one before a topic \
+            "acl:2: \"foo\" is none of read, write, readwrite, replay and deny; write one before a topic \
              that holds a space",
             "acl:3: topic \"a/#/b\": `#` must stand alone in the last level, as in `a/b/#`",
             "acl:4: user has no name; write one",

@@ -258,6 +258,7 @@ pub(crate) fn role(name: String, rules: &[AclRule]) -> Role {
         let types = [
             (writes, AclType::PublishClientSend),
             (reads, AclType::PublishClientReceive),
+            (rule.access == Access::Replay, AclType::Replay),
             // Other subscriptions need no rule.
             (reads && rule.topic.starts_with("$CONTROL/"), AclType::SubscribePattern),
         ];

@@ -32,6 +32,8 @@ mod outside_test;
 mod realm_test;
 #[cfg(test)]
 mod record_set_test;
+#[cfg(test)]
+mod replay_test;
 
 pub use authentication::{AuthDecision, Credential, RefusalReason};
 pub use authorizer::{Action, Authorizer, Because, DecisionCache, Explanation, Grants};

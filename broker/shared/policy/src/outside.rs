@@ -125,9 +125,10 @@ impl OutsideUser {
         Stored { user, topics: topics.into_iter().collect() }
     }
 
-    /// The role that holds the rights of a superuser.
+    /// The role that holds the rights of a superuser. Replay is not among them.
     pub(crate) fn superuser_role(&self) -> Option<Role> {
-        let types = AclType::ALL.into_iter().filter(|acl_type| !acl_type.is_literal());
+        let types =
+            AclType::ALL.into_iter().filter(|kind| !kind.is_literal() && *kind != AclType::Replay);
         let rights = types.flat_map(|kind| ["#", "$SYS/#", "$share/#"].map(|topic| (kind, topic)));
         self.is_superuser.then(|| self.role("superuser", rights))
     }

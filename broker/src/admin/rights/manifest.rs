@@ -140,6 +140,7 @@ fn rules(role: &Role) -> Vec<String> {
         AclType::PublishClientReceive => "Receive",
         AclType::SubscribeLiteral | AclType::SubscribePattern => "Subscribe",
         AclType::UnsubscribeLiteral | AclType::UnsubscribePattern => "Unsubscribe",
+        AclType::Replay => "Replay",
     };
     let mut lines = Vec::new();
     for acls in role.acls.chunk_by(|one, next| action(one.acl_type) == action(next.acl_type)) {

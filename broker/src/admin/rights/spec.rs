@@ -149,6 +149,7 @@ pub(super) fn acl_spec(acl: &Acl) -> AclSpec {
         AclType::SubscribeLiteral => AclAction::SubscribeLiteral,
         AclType::UnsubscribePattern => AclAction::Unsubscribe,
         AclType::UnsubscribeLiteral => AclAction::UnsubscribeLiteral,
+        AclType::Replay => AclAction::Replay,
     };
     AclSpec { action, topic: acl.topic.clone(), allow: acl.allow, priority: acl.priority }
 }
@@ -161,6 +162,7 @@ fn acl(spec: &AclSpec) -> Acl {
         AclAction::SubscribeLiteral => AclType::SubscribeLiteral,
         AclAction::Unsubscribe => AclType::UnsubscribePattern,
         AclAction::UnsubscribeLiteral => AclType::UnsubscribeLiteral,
+        AclAction::Replay => AclType::Replay,
     };
     Acl { acl_type, topic: spec.topic.clone(), allow: spec.allow, priority: spec.priority }
 }

@@ -50,6 +50,7 @@ impl Entries {
         let (pattern, literal) = match action {
             RuleAction::Publish => return self.push(rule, AclType::PublishClientSend, topic),
             RuleAction::Receive => return self.push(rule, AclType::PublishClientReceive, topic),
+            RuleAction::Replay => return self.push(rule, AclType::Replay, topic),
             RuleAction::Subscribe => (AclType::SubscribePattern, AclType::SubscribeLiteral),
             RuleAction::Unsubscribe => (AclType::UnsubscribePattern, AclType::UnsubscribeLiteral),
         };

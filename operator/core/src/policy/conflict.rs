@@ -96,6 +96,7 @@ impl ClaimKind {
             RuleAction::Receive => 1,
             RuleAction::Subscribe => 2,
             RuleAction::Unsubscribe => 3,
+            RuleAction::Replay => 4,
         };
         Self { action, allows }
     }

@@ -222,6 +222,7 @@ fn ask(policy: &Policy, who: Option<&str>, action: RuleAction, topic: &str) -> b
         RuleAction::Receive => Action::Receive,
         RuleAction::Subscribe => Action::Subscribe,
         RuleAction::Unsubscribe => Action::Unsubscribe,
+        RuleAction::Replay => Action::Replay,
     };
     policy.authorizer(who, "c").allows(action, topic)
 }

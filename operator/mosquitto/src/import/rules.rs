@@ -84,6 +84,7 @@ fn action(acl_type: AclType, defaults: DefaultAccess) -> (RuleAction, bool) {
         AclType::UnsubscribeLiteral | AclType::UnsubscribePattern => {
             (RuleAction::Unsubscribe, defaults.unsubscribe)
         }
+        AclType::Replay => (RuleAction::Replay, false),
     }
 }
 

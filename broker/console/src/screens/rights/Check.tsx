@@ -10,7 +10,7 @@ import { Sentence } from "../../ui/Text";
 import { Effective } from "./Effective";
 import { Origin } from "./Records";
 
-const ACTIONS = ["publish", "subscribe", "receive", "unsubscribe"] as const;
+const ACTIONS = ["publish", "subscribe", "receive", "unsubscribe", "replay"] as const;
 
 export function Check() {
   const { params } = usePlace();

@@ -16,6 +16,7 @@ const ACTIONS: Acl["action"][] = [
   "subscribe",
   "receive",
   "unsubscribe",
+  "replay",
   "subscribe_literal",
   "unsubscribe_literal",
 ];

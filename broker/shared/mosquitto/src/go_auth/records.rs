@@ -130,7 +130,9 @@ fn plugin_role(name: String, rules: &[AclRule]) -> Role {
     let mut rules: Vec<AclRule> = rules.iter().cloned().chain(under_sys).collect();
     rules.sort_by_key(|rule| rule.access != Access::Deny);
     let mut role = Role { plus_covers_hash: true, ..policy::role(name, &rules) };
-    for rule in rules.into_iter().filter(|rule| rule.access != Access::Write) {
+    for rule in
+        rules.into_iter().filter(|rule| !matches!(rule.access, Access::Write | Access::Replay))
+    {
         let (acl_type, allow) = (AclType::SubscribePattern, rule.access != Access::Deny);
         let shared = (allow && rule.topic == "#").then(|| "$share/+/#".to_owned());
         let topics = shared.into_iter().chain([rule.topic]);

@@ -48,6 +48,8 @@ pub enum Because {
     AnonymousRefused,
     /// No ACL allows it, and the user's source of identity decides when the client tries it.
     SourceDecides,
+    /// No ACL about replay matched, and default access never allows it.
+    NoReplayRule,
 }
 
 impl fmt::Display for Explanation {
@@ -70,6 +72,9 @@ impl fmt::Display for Explanation {
             }
             Because::ControlTopic => {
                 write!(f, "{verb}: no acl matches, and $CONTROL topics need one")
+            }
+            Because::NoReplayRule => {
+                write!(f, "{verb}: no acl about replay matches, and the past of a stream needs one")
             }
             Because::ReservedTopic => write!(f, "{verb}: clients may not publish to this topic"),
             Because::UnknownUser => write!(f, "{verb}: the policy has no such user"),

@@ -39,20 +39,25 @@ pub enum Action {
     Subscribe,
     /// The client unsubscribes from a topic filter.
     Unsubscribe,
+    /// The client reads the past of a stream: with a topic filter, or one message with a topic name.
+    /// Only a rule of the policy allows it. No default does, and no source of identity is asked.
+    Replay,
 }
 
 impl Action {
     /// All of them.
-    pub const ALL: [Self; 4] = [Self::Publish, Self::Receive, Self::Subscribe, Self::Unsubscribe];
+    pub const ALL: [Self; 5] =
+        [Self::Publish, Self::Receive, Self::Subscribe, Self::Unsubscribe, Self::Replay];
 
-    /// The default access that decides where no ACL matches.
-    pub const fn access_kind(self) -> AccessKind {
-        match self {
+    /// The default access that decides where no ACL matches; `None`: the action is then denied.
+    pub const fn access_kind(self) -> Option<AccessKind> {
+        Some(match self {
             Self::Publish => AccessKind::PublishClientSend,
             Self::Receive => AccessKind::PublishClientReceive,
             Self::Subscribe => AccessKind::Subscribe,
             Self::Unsubscribe => AccessKind::Unsubscribe,
-        }
+            Self::Replay => return None,
+        })
     }
 }
 
@@ -99,7 +104,7 @@ impl Authorizer {
     }
 
     /// Whether the client may do this with the topic name (publish, receive) or the topic filter
-    /// (subscribe, unsubscribe).
+    /// (subscribe, unsubscribe). Replay takes either.
     ///
     /// Cost: a search down the topic's levels. At each level it follows the rules' literal level,
     /// their `+`, `%u` and `%c`, those that exist and could still beat the best rule found; it

@@ -46,7 +46,7 @@ impl Naive<'_> {
         if topic.starts_with("$CONTROL") {
             return deny(Because::ControlTopic);
         }
-        let kind = action.access_kind();
+        let Some(kind) = action.access_kind() else { return deny(Because::NoReplayRule) };
         Explanation {
             is_allowed: settings.default_access.allows(kind),
             because: Because::Default { kind: kind.as_str().to_owned() },
@@ -59,6 +59,7 @@ impl Naive<'_> {
             Action::Receive => (None, AclType::PublishClientReceive),
             Action::Subscribe => (Some(AclType::SubscribeLiteral), AclType::SubscribePattern),
             Action::Unsubscribe => (Some(AclType::UnsubscribeLiteral), AclType::UnsubscribePattern),
+            Action::Replay => (None, AclType::Replay),
         };
         let has_wildcard = topic.contains(['+', '#']);
         if action == Action::Subscribe && has_wildcard && !role.allow_wildcard_subscriptions {
@@ -76,7 +77,7 @@ impl Naive<'_> {
             acls
         };
         let exact = literal.and_then(|kind| of_type(kind).into_iter().find(|a| a.topic == topic));
-        let is_filter = literal.is_some();
+        let is_filter = literal.is_some() || action == Action::Replay;
         let hit = exact.or_else(|| {
             of_type(pattern).into_iter().find(|acl| self.hits(role, &acl.topic, topic, is_filter))
         })?;

@@ -30,6 +30,7 @@ pub(crate) struct RuleSet {
     receive: Trie,
     subscribe: Trie,
     unsubscribe: Trie,
+    replay: Trie,
     subscribe_literals: HashMap<Box<str>, u32>,
     unsubscribe_literals: HashMap<Box<str>, u32>,
     /// Rank at which the first role that allows no wildcard subscription is asked.
@@ -113,6 +114,7 @@ impl RuleSet {
             receive: Trie::default(),
             subscribe: Trie::default(),
             unsubscribe: Trie::default(),
+            replay: Trie::default(),
             subscribe_literals: HashMap::new(),
             unsubscribe_literals: HashMap::new(),
             wildcard_denial: UNRANKED,
@@ -136,6 +138,7 @@ impl RuleSet {
             Action::Receive => &self.receive,
             Action::Subscribe => &self.subscribe,
             Action::Unsubscribe => &self.unsubscribe,
+            Action::Replay => &self.replay,
         }
     }
 
@@ -170,6 +173,7 @@ impl RuleSet {
                     }
                 }
                 AclType::UnsubscribePattern => self.unsubscribe.insert(&acl.topic, rank, names),
+                AclType::Replay => self.replay.insert(&acl.topic, rank, names),
                 AclType::SubscribeLiteral => {
                     self.subscribe_literals.entry(acl.topic.as_str().into()).or_insert(rank);
                 }
@@ -180,7 +184,7 @@ impl RuleSet {
         }
         let next = u32::try_from(self.rules.len()).unwrap_or(UNRANKED);
         for (from, action) in self.allowed_from.iter_mut().zip(Action::ALL) {
-            if role.allows_rest.is_some_and(|rest| rest.allows(action.access_kind())) {
+            if role.allows_rest.is_some_and(|rest| is_default(rest, action)) {
                 *from = next.min(*from);
             }
         }
@@ -219,7 +223,8 @@ impl RuleSet {
             Verdict::Default { .. } => (false, false),
             _ => (true, false),
         };
-        if is_settled || action == Action::Unsubscribe || topic.starts_with(CONTROL) {
+        let is_never_asked = matches!(action, Action::Unsubscribe | Action::Replay);
+        if is_settled || is_never_asked || topic.starts_with(CONTROL) {
             return verdict;
         }
         let by_rules = verdict.is_allowed();
@@ -249,7 +254,7 @@ impl RuleSet {
         if topic.starts_with(CONTROL) {
             return Verdict::ControlTopic;
         }
-        Verdict::Default { allow: self.default_access.allows(action.access_kind()) }
+        Verdict::Default { allow: is_default(self.default_access, action) }
     }
 
     fn lowest_rank(&self, action: Action, topic: &str, identity: &Identity) -> u32 {
@@ -264,6 +269,8 @@ impl RuleSet {
                 (Search::TopicFilter, denial.min(literal(&self.subscribe_literals)))
             }
             Action::Unsubscribe => (Search::TopicFilter, literal(&self.unsubscribe_literals)),
+            // A topic name is a filter that covers only itself.
+            Action::Replay => (Search::TopicFilter, UNRANKED),
         };
         self.trie(action).search(search, topic, identity, bound)
     }
@@ -271,9 +278,10 @@ impl RuleSet {
     pub(super) fn explain(&self, action: Action, verdict: Verdict) -> Explanation {
         let because = match verdict {
             Verdict::Rule { rank, .. } => self.explain_rule(rank),
-            Verdict::Default { .. } => {
-                Because::Default { kind: action.access_kind().as_str().to_owned() }
-            }
+            Verdict::Default { .. } => match action.access_kind() {
+                Some(kind) => Because::Default { kind: kind.as_str().to_owned() },
+                None => Because::NoReplayRule,
+            },
             Verdict::Asked { .. } => {
                 return Explanation { is_allowed: false, because: Because::SourceDecides };
             }
@@ -296,6 +304,11 @@ impl RuleSet {
             _ => Because::WildcardSubscription { role },
         }
     }
+}
+
+/// Whether this default access allows the action.
+fn is_default(access: DefaultAccess, action: Action) -> bool {
+    action.access_kind().is_some_and(|kind| access.allows(kind))
 }
 
 /// The `FILTER` of `$share/GROUP/FILTER`.

@@ -81,6 +81,11 @@ impl Role {
         }
     }
 
+    /// Whether an ACL is about replay. Brokers below feature level 8 can't read such a role.
+    pub fn names_replay(&self) -> bool {
+        self.acls.iter().any(|acl| acl.acl_type == AclType::Replay)
+    }
+
     pub(super) fn normalise(&mut self) {
         for acl in &mut self.acls {
             acl.priority = clamp_priority(acl.priority.into());
@@ -127,17 +132,20 @@ pub enum AclType {
     UnsubscribeLiteral,
     /// A client unsubscribes from a topic filter that this one covers.
     UnsubscribePattern,
+    /// A client reads the past of these topics from a stream. Mosquitto doesn't know it.
+    Replay,
 }
 
 impl AclType {
     /// All of them, in order.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 7] = [
         Self::PublishClientSend,
         Self::PublishClientReceive,
         Self::SubscribeLiteral,
         Self::SubscribePattern,
         Self::UnsubscribeLiteral,
         Self::UnsubscribePattern,
+        Self::Replay,
     ];
 
     /// The name in a dynamic-security document.
@@ -149,6 +157,7 @@ impl AclType {
             Self::SubscribePattern => "subscribePattern",
             Self::UnsubscribeLiteral => "unsubscribeLiteral",
             Self::UnsubscribePattern => "unsubscribePattern",
+            Self::Replay => "replay",
         }
     }
 

@@ -1,0 +1,58 @@
+//! Only a rule about replay opens the past of a stream.
+
+use crate::outside::{EVERYONE, OutsideUser};
+use crate::{
+    Acl, AclType, Action, Because, Client, DefaultAccess, Group, Policy, Record, Role,
+    RoleAssignment, Settings,
+};
+
+/// `ann` and all outside users have these ACLs, and every default allows.
+fn policy(acls: impl IntoIterator<Item = (AclType, &'static str, bool)>) -> Policy {
+    let open = DefaultAccess { publish_client_send: true, subscribe: true, ..Default::default() };
+    let acls = acls.into_iter().map(|(acl_type, topic, allow)| Acl {
+        acl_type,
+        topic: topic.to_owned(),
+        priority: 0,
+        allow,
+    });
+    let roles = vec![RoleAssignment::new("r")];
+    Policy::from_records([
+        Record::Role(Role { acls: acls.collect(), allows_rest: Some(open), ..Role::new("r") }),
+        Record::Group(Group { name: EVERYONE.into(), roles: roles.clone(), ..Group::default() }),
+        Record::Client(Client { username: "ann".into(), roles, ..Client::default() }),
+        Record::Settings(Settings { default_access: open, ..Settings::default() }),
+    ])
+    .unwrap()
+}
+
+/// An own user, a source's superuser, and a user whose source is asked about each topic.
+fn users() -> [String; 3] {
+    let outside = |is_superuser, is_asked| {
+        let user = OutsideUser { source: "s".into(), is_superuser, is_asked, ..Default::default() };
+        user.stored_name("bob").to_string()
+    };
+    ["ann".to_owned(), outside(true, false), outside(false, true)]
+}
+
+#[test]
+fn no_default_other_right_or_source_allows_replay() {
+    let others = AclType::ALL.into_iter().filter(|kind| *kind != AclType::Replay);
+    let policy = policy(others.map(|kind| (kind, "#", true)));
+    for user in users() {
+        let rights = policy.authorizer(Some(&user), "c");
+        assert!(rights.allows(Action::Subscribe, "a") && rights.allows(Action::Receive, "a"));
+        assert!(!rights.allows(Action::Replay, "a"), "{user:?}");
+        assert_eq!(rights.explain(Action::Replay, "a").because, Because::NoReplayRule);
+    }
+}
+
+#[test]
+fn a_rule_about_replay_covers_filters_and_matches_names() {
+    let policy = policy([(AclType::Replay, "+/key", false), (AclType::Replay, "%c/+", true)]);
+    for user in users() {
+        let rights = policy.authorizer(Some(&user), "c");
+        let mut topics = vec!["c/+", "c/rpm", "c/key", "c/#", "+/rpm", "d/rpm"];
+        topics.retain(|topic| rights.allows(Action::Replay, topic));
+        assert_eq!(topics, ["c/+", "c/rpm"], "{user:?}");
+    }
+}
