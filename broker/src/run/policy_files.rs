@@ -293,6 +293,7 @@ impl Part {
             admits_anonymous: self.admits_anonymous,
             admits_guests: self.admits_guests,
             trusts_anonymous: self.paths.trust_anonymous,
+            allows_replay: self.paths.allow_replay,
             go_auth: self.paths.go_auth,
             has_sources: self.has_sources,
         })

@@ -70,6 +70,9 @@ pub(super) fn tell_denied(
             (shortened(client_id.as_str()), name_of(username).map(shortened));
         let what = match action {
             Action::Publish => "client may not publish to this topic",
+            Action::Replay => {
+                "client may not replay this topic filter: give it the right to replay, or set policy.allow_replay on a broker without rights"
+            }
             _ => "client may not subscribe to this topic filter",
         };
         let address = address.map(tracing::field::display);

@@ -83,6 +83,9 @@ pub struct PolicyPaths {
     /// in.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub trust_anonymous: bool,
+    /// Clients that may do everything may also read the past of streams. Others need a rule.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allow_replay: bool,
     /// Users and the hashes of their passwords, as `mosquitto_passwd` writes them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password_file: Option<PathBuf>,

@@ -59,6 +59,8 @@ pub struct PolicyTexts<'a> {
     pub admits_guests: bool,
     /// Anonymous clients may do everything, whatever the ACL file says.
     pub trusts_anonymous: bool,
+    /// Clients that may do everything may also read the past of streams.
+    pub allows_replay: bool,
     /// Sources of identity admit further users, to whom the ACL file applies too.
     pub has_sources: bool,
     /// The files are those of mosquitto-go-auth, which admits no anonymous clients.
@@ -79,9 +81,36 @@ pub struct ReadPolicy {
 /// # Errors
 /// Every line that is wrong in a way that could let somebody do more; or what the policy can't hold.
 pub fn policy_records(texts: &PolicyTexts<'_>) -> Result<ReadPolicy, Faults> {
-    if let Some(how) = texts.go_auth {
-        return crate::go_auth::records::read(texts, how);
+    let mut read = match texts.go_auth {
+        Some(how) => crate::go_auth::records::read(texts, how)?,
+        None => read_files(texts)?,
+    };
+    if texts.allows_replay {
+        allow_replay(&mut read);
     }
+    Ok(read)
+}
+
+/// Adds replay to the role of those whom no ACL file binds.
+fn allow_replay(read: &mut ReadPolicy) {
+    let unbound = read.records.iter_mut().find_map(|record| match record {
+        Record::Role(role) if role.name == EVERYTHING_ROLE => Some(role),
+        _ => None,
+    });
+    let topic = "#".to_owned();
+    match unbound {
+        Some(role) => {
+            role.acls.push(Acl { acl_type: AclType::Replay, topic, priority: 0, allow: true })
+        }
+        None => {
+            let message = "policy.allow_replay has no effect, because rights bind every client; \
+                           write `topic replay FILTER` in the ACL file, or an ACL of the type replay";
+            read.warnings.push(Warning { at: None, message: message.to_owned() });
+        }
+    }
+}
+
+fn read_files(texts: &PolicyTexts<'_>) -> Result<ReadPolicy, Faults> {
     let mut faults = Vec::new();
     let mut keep = |more: Faults| faults.extend(more.0);
     let passwords = texts.password_file.map(|file| read_password_file(file.path, file.text));
@@ -269,3 +298,7 @@ pub(crate) fn role(name: String, rules: &[AclRule]) -> Role {
     }
     role
 }
+
+#[cfg(test)]
+#[path = "policy_test.rs"]
+mod tests;

@@ -133,6 +133,11 @@ impl Compiler {
         supports(self) != before && !self.facts.is_empty()
     }
 
+    /// Whether brokers have answered, and the cluster has not reached this feature level.
+    pub(crate) const fn is_below(&self, level: u32) -> bool {
+        self.level_lowest.is_some() && self.level_reached < level
+    }
+
     fn support(&self, kind: &Kind) -> Support {
         match self.level_lowest {
             _ if self.level_reached >= kind.traits.level => Support::Proven,

@@ -13,7 +13,7 @@ use super::acl_entries::acl_entries;
 use super::check::check_group;
 use super::conflict::{Contribution, find_conflicts};
 use super::problem::{Problem, ProblemReason};
-use super::rule::check_rules;
+use super::rule::{check_rules, hold_back_replay};
 use super::subjects::{Directory, Subjects};
 use super::users::{CompiledUser, compile_users};
 use super::{
@@ -29,6 +29,8 @@ pub struct Compiler {
     records: RecordSet,
     /// Whether the cluster has sources of identity. They add members to groups.
     pub(crate) has_sources: bool,
+    /// Whether the brokers are too old for the action `Replay`.
+    pub(crate) holds_back_replay: bool,
 }
 
 impl Compiler {
@@ -54,7 +56,7 @@ fn compile_after(before: &Compiler, input: &PolicyInput<'_>) -> CompiledPolicy {
     let mut users = compile_users(input);
     let has_outsiders = before.has_sources || input.settings.has_dynamic_security();
     let directory = Directory::new(&users.users, anonymous_group, has_outsiders);
-    let (contributions, mut acl_facts) = contributions(input, &directory);
+    let (contributions, mut acl_facts) = contributions(input, &directory, before.holds_back_replay);
     let administrators = administrators::subjects(input.settings, &directory, &mut problems);
     let mut groups: Groups =
         directory.groups().into_keys().map(|name| (name.to_owned(), Vec::new())).collect();
@@ -118,6 +120,7 @@ fn object_name(acl: &MqttAcl) -> &str {
 fn contributions<'a>(
     input: &PolicyInput<'a>,
     directory: &Directory<'_>,
+    holds_back_replay: bool,
 ) -> (Vec<Contribution<'a>>, BTreeMap<String, AclFacts>) {
     let mut contributions = Vec::new();
     let mut all_facts = BTreeMap::new();
@@ -138,6 +141,9 @@ fn contributions<'a>(
         if !facts.problems.is_empty() {
             // Fail-safe: what is not understood as a whole grants nothing, but still denies.
             rules.retain(|rule| !rule.allows());
+        }
+        if holds_back_replay {
+            facts.problems.extend(hold_back_replay(&mut rules));
         }
         facts.subjects = subjects.users.len();
         contributions.push(Contribution { name, rules, subjects });

@@ -81,6 +81,9 @@ pub const ANONYMOUS_DENIED: &str = "Deny";
 /// The feature level from which records have owners, and users may come from outside.
 pub const OWNED_RECORDS_LEVEL: u32 = 4;
 
+/// The feature level from which a role may have rules about replay.
+pub(crate) const REPLAY_LEVEL: u32 = 8;
+
 /// The role that an MqttAcl compiles to.
 pub fn role_name(namespace: &str, acl: &str) -> String {
     format!("{ROLE_PREFIX}{namespace}:{acl}")

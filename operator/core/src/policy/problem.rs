@@ -101,7 +101,7 @@ pub enum ProblemReason {
     SecretIncomplete,
     /// The cluster has too many integrations, or their Secrets are too large.
     LimitReached,
-    /// The brokers can't run integrations yet.
+    /// The brokers lack the feature level for it.
     BrokersTooOld,
 }
 

@@ -54,8 +54,13 @@ fn topic(with_names: bool) -> impl Strategy<Value = String> {
 }
 
 fn rule(with_names: bool) -> impl Strategy<Value = AclRule> {
-    let actions =
-        [RuleAction::Publish, RuleAction::Receive, RuleAction::Subscribe, RuleAction::Unsubscribe];
+    let actions = [
+        RuleAction::Publish,
+        RuleAction::Receive,
+        RuleAction::Subscribe,
+        RuleAction::Unsubscribe,
+        RuleAction::Replay,
+    ];
     let topics = prop::collection::vec(topic(with_names), 1..3);
     let details = (any::<bool>(), any::<bool>(), -1..2);
     (subsequence(actions.to_vec(), 1..5), topics, details).prop_map(
@@ -139,8 +144,13 @@ type Question = (Option<&'static str>, RuleAction, String);
 fn question() -> impl Strategy<Value = Question> {
     let levels = prop::collection::vec(select(&["a", "b", "c", "+"][..]), 1..5);
     let action = select(
-        &[RuleAction::Publish, RuleAction::Receive, RuleAction::Subscribe, RuleAction::Unsubscribe]
-            [..],
+        &[
+            RuleAction::Publish,
+            RuleAction::Receive,
+            RuleAction::Subscribe,
+            RuleAction::Unsubscribe,
+            RuleAction::Replay,
+        ][..],
     );
     let who = prop::option::weighted(0.8, select(&USERNAMES[..]));
     (who, action, levels, 0..6).prop_map(|(who, action, mut levels, extra)| {

@@ -5,8 +5,10 @@ use std::cmp::Reverse;
 use operator_api::MqttAcl;
 use operator_api::acl::{AclRule, Effect, RuleAction, TopicMatch};
 
+use super::REPLAY_LEVEL;
 use super::check::{check_topic, has_name_level};
 use super::problem::{Problem, ProblemReason};
+use crate::cluster::REMOVE_CAP;
 
 /// The valid part of a rule.
 #[derive(Debug, Clone)]
@@ -79,6 +81,19 @@ fn check_rule<'a>(index: usize, rule: &'a AclRule, problems: &mut Vec<Problem>) 
         topic_match: rule.match_,
         priority: rule.priority,
     }
+}
+
+/// Takes the action `Replay` out of the rules, and says so if one has it. Nobody may replay then.
+pub(super) fn hold_back_replay(rules: &mut [ValidRule<'_>]) -> Option<Problem> {
+    let index = rules.iter().find(|rule| rule.actions.contains(&RuleAction::Replay))?.index;
+    for rule in rules {
+        rule.actions.retain(|action| *action != RuleAction::Replay);
+    }
+    let message = format!(
+        "spec.rules[{index}]: Replay waits for feature level {REPLAY_LEVEL}: upgrade all brokers, \
+         and {REMOVE_CAP} if it is set. The other actions don't wait"
+    );
+    Some(Problem::new(ProblemReason::BrokersTooOld, message))
 }
 
 pub(super) fn is_subscription(action: RuleAction) -> bool {

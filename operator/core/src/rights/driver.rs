@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use broker_policy::records::{Owner, Ownership};
 use broker_policy::{Record, RecordKey, RecordSet, Revision};
 use jiff::Timestamp;
+use operator_api::acl::RuleAction;
 use operator_api::{MqttAcl, MqttCluster};
 
 use super::revoked::{Declared, ListSource};
@@ -14,7 +15,7 @@ use crate::cluster::ValidatedCluster;
 use crate::kinds::{self, Copies, Reports, Stock, Wanted};
 use crate::policy::{
     CompiledPolicy, Compiler, DATED_CERTIFICATES_LEVEL, EnforcedRecords, Home, PolicyInput,
-    Progress, Provenances, UserInput,
+    Progress, Provenances, REPLAY_LEVEL, UserInput,
 };
 
 /// How long statuses may wait for a change to arrive, so that an edit costs one write.
@@ -63,6 +64,8 @@ pub struct Driver {
     knows_dates: bool,
     /// Whether `compiled` asks them to.
     is_dated: bool,
+    /// Whether an MqttAcl has the action `Replay`.
+    names_replay: bool,
     enforced: EnforcedRecords,
     /// The records of the last push, until every serving broker enforces them.
     sent: Option<RecordSet>,
@@ -91,6 +94,7 @@ impl Driver {
             whole: None,
             knows_dates: false,
             is_dated: false,
+            names_replay: false,
             enforced: EnforcedRecords::default(),
             sent: None,
             coverage: None,
@@ -122,6 +126,11 @@ impl Driver {
             editor: cluster.editor.clone(),
         };
         self.compiler.has_sources = !cluster.authentication.is_empty();
+        self.names_replay = acls
+            .iter()
+            .flat_map(|acl| &acl.spec.rules)
+            .any(|rule| rule.actions.contains(&RuleAction::Replay));
+        self.compiler.holds_back_replay = self.must_hold_back_replay();
         let compiled = self.compiler.compile(&PolicyInput {
             namespace: &cluster.namespace,
             cluster: &cluster.name,
@@ -234,6 +243,11 @@ impl Driver {
         self.compiled.is_none()
             || self.is_dated != self.wants_dates(cluster)
             || self.compiler.has_sources == cluster.authentication.is_empty()
+            || self.compiler.holds_back_replay != self.must_hold_back_replay()
+    }
+
+    const fn must_hold_back_replay(&self) -> bool {
+        self.names_replay && self.integrations.is_below(REPLAY_LEVEL)
     }
 
     /// An external authority may have issued a certificate before its user existed, so its certificates get no date.
@@ -241,8 +255,8 @@ impl Driver {
         self.knows_dates && cluster.authority_secret.is_none()
     }
 
-    /// Notes the cluster's feature level, which never falls. Returns `true` once, when the brokers turn out to support dated
-    /// certificates: compile again before the next push.
+    /// Notes the cluster's feature level, which never falls. Returns `true` when that changes what becomes of dated
+    /// certificates or of `Replay`: compile again before the next push.
     pub fn learn_level(&mut self, survey: &Survey) -> bool {
         let concerns_revoked = self.revoked.learn_level(survey);
         if self.integrations.learn_level(survey) || concerns_revoked {
@@ -251,7 +265,7 @@ impl Driver {
         let mut levels = survey.answers.values().map(|status| status.cluster_feature_level);
         let is_news = !self.knows_dates && levels.any(|level| level >= DATED_CERTIFICATES_LEVEL);
         self.knows_dates |= is_news;
-        is_news
+        is_news || self.compiler.holds_back_replay != self.must_hold_back_replay()
     }
 
     /// Notes the revisions that the brokers enforce.

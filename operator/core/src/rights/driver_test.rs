@@ -5,15 +5,15 @@ use std::num::NonZeroU32;
 use std::time::{Duration, Instant};
 
 use broker_admin_api::{BrokerState, BrokerStatus, Role};
-use broker_policy::{RecordKey, Revision};
+use broker_policy::{Action, Policy, RecordKey, Revision};
 use jiff::Timestamp;
-use operator_api::MqttUser;
+use operator_api::{MqttAcl, MqttUser};
 
 use super::{Driver, FailureKind, PushFailure, Report, RetrySchedule, Standing, Survey};
 use crate::cluster::ValidatedCluster;
 use crate::cluster::fixture::validated;
 use crate::membership::simulated::SimulatedCluster;
-use crate::policy::{DATED_CERTIFICATES_LEVEL, Problem, UserCredential, UserInput};
+use crate::policy::{DATED_CERTIFICATES_LEVEL, Problem, REPLAY_LEVEL, UserCredential, UserInput};
 
 const SECOND: Duration = Duration::from_secs(1);
 const SCHEDULE: RetrySchedule = RetrySchedule {
@@ -251,4 +251,34 @@ fn of_two_leaders_the_one_with_the_higher_term_counts() {
     newer.policy.applied_revision = revision.to_string();
     assert_eq!(world.survey.leader_first(), ["b-2", "b-0", "b-1"]);
     assert_eq!(world.survey.applied(), Some(revision));
+}
+
+#[test]
+fn replay_waits_for_its_feature_level_and_the_other_actions_do_not() {
+    let spec = "{clusterRef: {name: fleet}, subjects: [{user: old}],
+        rules: [{effect: Allow, actions: [Subscribe, Replay], topics: [a]}]}";
+    let (acl, user) = (MqttAcl::new("past", serde_yaml::from_str(spec).unwrap()), user("old"));
+    let compile = |world: &mut World| {
+        let users = vec![UserInput { user: &user, credential: UserCredential::Certificate }];
+        world.driver.compile(&world.cluster, users, vec![&acl]);
+        let policy = Policy::from(world.driver.due(world.now).unwrap().clone());
+        let rights = policy.authorizer(Some("old"), "c");
+        let conditions = world.report().acl(&acl, None).unwrap().conditions;
+        let ready = conditions.into_iter().find(|condition| condition.type_ == "Ready").unwrap();
+        ([Action::Subscribe, Action::Replay].map(|action| rights.allows(action, "a")), ready.reason)
+    };
+    let mut world = World::new();
+    compile(&mut world);
+    for (level, replays, reason) in [
+        (1, false, "BrokersTooOld"),
+        (REPLAY_LEVEL - 1, false, "BrokersTooOld"),
+        (REPLAY_LEVEL, true, "Propagating"),
+    ] {
+        world.broker("b-1").cluster_feature_level = level;
+        assert!(
+            world.driver.learn_level(&world.survey) && world.driver.must_compile(&world.cluster)
+        );
+        assert_eq!(compile(&mut world), ([true, replays], reason.to_owned()));
+        assert!(!world.driver.learn_level(&world.survey));
+    }
 }

@@ -10,7 +10,9 @@ use std::sync::Arc;
 use broker_core::cluster_state::StateSnapshot;
 use broker_core::stored::FileRange;
 use broker_mosquitto::write_database;
-use broker_policy::{Acl, Client, ClientIdPattern, Policy, Quotas, Role};
+use broker_policy::{
+    Acl, AclType, Client, ClientIdPattern, InvalidRecord, Policy, Quotas, Record, RecordSet, Role,
+};
 use bytes::Bytes;
 use jiff::Timestamp;
 use operator_core::policy::{CompiledPolicy, ProblemReason};
@@ -65,7 +67,9 @@ pub fn export(manifests: &Manifests, options: &ExportOptions<'_>) -> Result<Expo
         let text = "These objects and their queues are not exported. Write a connection section for each bridge";
         out.report.about(Gap, text, format!("{} {}", object.kind(), object.name()));
     }
-    let policy = Policy::from(compiled.records);
+    let refused =
+        |error: InvalidRecord| Error::refused("the rights of", manifests.name(), &[error]);
+    let policy = without_replay(&compiled.records, &mut out.report).map_err(refused)?;
     let plain = (!options.dynamic_security).then(|| acl_file::write(manifests, &policy));
     let is_dynamic = !matches!(plain, Some(Ok(_)));
     if let Some(Err(why)) = plain {
@@ -74,9 +78,7 @@ pub fn export(manifests: &Manifests, options: &ExportOptions<'_>) -> Result<Expo
     match plain {
         Some(Ok(files)) => out.files = files,
         _ => {
-            let document = document::write(&policy, &mut out.report);
-            let document = document
-                .map_err(|error| Error::refused("the rights of", manifests.name(), &[error]))?;
+            let document = document::write(&policy, &mut out.report).map_err(refused)?;
             out.files.insert(conf::DOCUMENT, document.into());
         }
     }
@@ -112,6 +114,19 @@ pub fn export(manifests: &Manifests, options: &ExportOptions<'_>) -> Result<Expo
         ),
     }
     Ok(out)
+}
+
+fn without_replay(records: &RecordSet, report: &mut Report) -> Result<Policy, InvalidRecord> {
+    Policy::from_records(records.records().map(|record| {
+        let mut record = Record::clone(record);
+        if let Record::Role(role) = &mut record
+            && role.names_replay()
+        {
+            report.about(Gap, "Mosquitto has no streams. These roles lose Replay", &role.name);
+            role.acls.retain(|acl| acl.acl_type != AclType::Replay);
+        }
+        record
+    }))
 }
 
 fn report_problems(compiled: &CompiledPolicy, report: &mut Report) {

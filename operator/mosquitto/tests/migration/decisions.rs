@@ -1,7 +1,7 @@
 //! Random rights decide the same before an import, after it, and after the export of its result.
 
 use broker_mosquitto::{Named, PolicyTexts, policy_records};
-use broker_policy::{AclType, Action, Policy};
+use broker_policy::{AclType, Action, Policy, Role};
 use operator_mosquitto::{Difference, ExportOptions, Report, export};
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -124,6 +124,16 @@ fn there_and_back(before: &Policy, conf: &str, file: (&str, &str)) -> bool {
     compare(before, &cluster, &there.report);
     let back = export(&there.manifests, &ExportOptions::default()).unwrap();
     let text = |name| back.files.get(name).map(|bytes| std::str::from_utf8(bytes).unwrap());
+    for topic in ["a", "a/b", "b/#"] {
+        let replays =
+            |policy: &Policy| policy.authorizer(Some("a"), "b").allows(Action::Replay, topic);
+        let is_cut = !replays(&cluster) && there.report.list(Difference::Gap, 99).contains("%c");
+        assert!(is_cut || replays(&cluster) == replays(before), "{topic}");
+    }
+    let mut files = text("acl").into_iter().chain(text("dynamic-security.json"));
+    assert!(files.all(|file| !file.contains("replay")), "Mosquitto doesn't know it");
+    let is_told = back.report.list(Difference::Gap, 99).contains("lose Replay");
+    assert_eq!(is_told, cluster.roles().any(Role::names_replay));
     compare(&cluster, &of_mosquitto(text("acl"), text("dynamic-security.json")), &back.report);
     text("acl").is_some()
 }

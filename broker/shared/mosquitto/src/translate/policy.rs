@@ -39,6 +39,7 @@ fn policy(security: &Security) -> PolicyPaths {
     let path = |setting: &Option<Setting>| setting.as_ref().map(|file| PathBuf::from(&file.text));
     PolicyPaths {
         trust_anonymous: false,
+        allow_replay: false,
         go_auth: None,
         password_file: path(&security.password_file),
         acl_file: path(&security.acl_file),
