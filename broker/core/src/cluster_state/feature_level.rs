@@ -11,7 +11,7 @@
 pub const FEATURE_LEVEL_FIRST: u16 = 1;
 
 /// Highest level that this broker knows.
-pub const FEATURE_LEVEL_MAX: u16 = 7;
+pub const FEATURE_LEVEL_MAX: u16 = 8;
 
 /// Something that a cluster does only once all of its members know it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,6 +63,12 @@ pub enum Feature {
     /// A broker answers each part of a peer's filters, and is told when it has all. The two agree on it
     /// by the levels that they know.
     PacedFilters,
+    /// A role may have rules about replay.
+    ReplayRights,
+    /// The state holds streams, with the positions of their readers.
+    Streams,
+    /// The state remembers the keys of messages that came by HTTP.
+    IdempotencyKeys,
 }
 
 impl Feature {
@@ -82,6 +88,7 @@ impl Feature {
             | Self::Broadcasts
             | Self::Sweeps
             | Self::PacedFilters => 7,
+            Self::ReplayRights | Self::Streams | Self::IdempotencyKeys => 8,
         }
     }
 
