@@ -44,6 +44,21 @@ pub struct FeedSpec {
     pub wants_retained: bool,
 }
 
+/// How far a feed has been filled from a stream. The log and snapshots hold this form.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FeedPlace {
+    /// The stream's name.
+    pub stream: String,
+    /// The start, as the rule gives it.
+    pub start: String,
+    /// The serial of records with that start. A broker with older ones must not start anew.
+    pub serial: u64,
+    /// What the start meant when the feed began: messages with a lower identifier are left out.
+    pub least_id: u64,
+    /// The stream's incarnation and the next offset; `None` before the first read.
+    pub next: Option<(u64, u64)>,
+}
+
 /// Where a message comes from. Clients never see it. The log and snapshots hold this form.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stamp {

@@ -12,6 +12,7 @@ impl Applying<'_> {
     pub(super) fn change_feeds(&mut self, operation: FeedOperation<'_>) -> OperationOutcome {
         match operation {
             FeedOperation::Declare { serial, feeds } => self.declare(serial, feeds),
+            FeedOperation::Fill { feed, fill } => self.fill_feed(feed, *fill),
             FeedOperation::Join { feed } => self.join(feed),
             FeedOperation::Leave { feed, attachment } => self.with_feed(feed, |feed, woken| {
                 feed.dismiss(|member| member.attachment == attachment, woken);

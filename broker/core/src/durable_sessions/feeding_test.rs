@@ -7,7 +7,7 @@ use broker_admin_api::{PersonRequest, PersonStep};
 
 use super::testing::{Machine, message, session};
 use super::{MessageForm, Operation, OperationOutcome, SessionBatch};
-use crate::feed::{FeedSpec, Queued, Stamp, WhenFull};
+use crate::feed::{FeedPlace, FeedSpec, Queued, Stamp, WhenFull};
 use crate::feeds::*;
 use crate::types::{Millis, NodeId, QoS};
 
@@ -187,4 +187,24 @@ fn an_edit_asks_for_retained_messages_only_for_new_and_unfinished_filters() {
     bridge.filters.push("new".into());
     machine.on(1, FeedOperation::Declare { serial: 6, feeds: vec![bridge] });
     assert_eq!(machine.store.feeds().new_filters("f"), ["t/+", "new"]);
+}
+
+#[test]
+fn a_window_of_a_stream_is_queued_once_and_its_place_lasts_until_the_feed_gets_filters() {
+    let mut machine = Machine::with_feeds(vec![FeedSpec { filters: Vec::new(), ..spec("f") }]);
+    let to = FeedPlace { next: Some((1, 3)), ..FeedPlace::default() };
+    let message = message("t/x", "a", QoS::AtMostOnce);
+    let stamp = Stamp { id: 7, ..Stamp::of(Millis(1), "pump", None) };
+    let messages = vec![(stamp.clone(), MessageForm::of(&message))];
+    let fill = FeedFill { from: None, to: to.clone(), missed: 2, messages };
+    let fill = FeedOperation::Fill { feed: "f", fill: Box::new(fill) };
+    let outcomes = [1, 2].map(|node| machine.on(node, fill.clone()));
+    assert_eq!(outcomes, [OperationOutcome::Done, OperationOutcome::Stale]);
+    machine.restore();
+    assert_eq!(Vec::from_iter(machine.queue("f").into_iter().map(|it| it.stamp)), [stamp]);
+    assert_eq!(machine.store.feeds().lag("f").unwrap().dropped, 2);
+    assert_eq!(machine.store.feeds().place("f"), Some(to));
+    machine.on(1, FeedOperation::Declare { serial: 6, feeds: vec![spec("f")] });
+    assert_eq!(machine.on(1, fill), OperationOutcome::Stale);
+    assert_eq!(machine.store.feeds().place("f"), None);
 }

@@ -23,6 +23,7 @@ mod delayed;
 mod entry;
 mod expire;
 mod feeding;
+mod filling;
 mod form;
 mod group;
 mod index;

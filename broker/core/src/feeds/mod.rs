@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
 use std::task::Waker;
 
-pub use operation::FeedOperation;
+pub use operation::{FeedFill, FeedOperation};
 pub(crate) use queue::{Feed, Head};
 pub use read::{FeedCursor, Standing};
 

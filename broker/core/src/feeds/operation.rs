@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use serde::{Deserialize, Serialize};
 
 use crate::durable_sessions::MessageForm;
-use crate::feed::{FeedSpec, Stamp};
+use crate::feed::{FeedPlace, FeedSpec, Stamp};
 
 /// A change of feeds. A form is never changed; new ones are added at the end. The outcome is `NoFeed`
 /// if the named feed does not exist.
@@ -68,4 +68,27 @@ pub enum FeedOperation<'a> {
         /// The filter.
         filter: &'a str,
     },
+    /// Messages of a stream join the queue. The outcome is `Stale` if the feed has filters, or stands at
+    /// another place. Since feature level 8.
+    Fill {
+        /// The feed's name.
+        feed: &'a str,
+        /// The messages and the move.
+        #[serde(borrow)]
+        fill: Box<FeedFill<'a>>,
+    },
+}
+
+/// A window of a stream, with the move of the feed's place over it.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct FeedFill<'a> {
+    /// The place that the proposer has seen.
+    pub from: Option<FeedPlace>,
+    /// The new place.
+    pub to: FeedPlace,
+    /// Messages between the two that retention has removed. They count as dropped.
+    pub missed: u64,
+    /// Those that the feed wants. Its limits drop none of them: the proposer waits for room.
+    #[serde(borrow)]
+    pub messages: Vec<(Stamp, MessageForm<'a>)>,
 }

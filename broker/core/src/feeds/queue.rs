@@ -9,18 +9,20 @@ use std::task::Waker;
 use serde::{Deserialize, Serialize};
 
 use super::items::{Item, Items};
-use crate::feed::{FeedSpec, WhenFull};
+use crate::feed::{FeedPlace, FeedSpec, WhenFull};
 use crate::stored::StoredMessage;
 use crate::types::NodeId;
 
 /// The lane of messages that were given to no particular member. No attachment has this number.
-const COMMON_LANE: u64 = 0;
+pub(crate) const COMMON_LANE: u64 = 0;
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Feed {
     pub(crate) head: Head,
     pub(crate) items: Items,
     pub(crate) bytes: u64,
+    /// Only a feed without filters has one.
+    pub(crate) place: Option<FeedPlace>,
 }
 
 /// A feed without its messages. Snapshots hold this form.
@@ -50,6 +52,7 @@ pub(crate) struct Member {
 impl Feed {
     /// Takes a new declaration. Lower limits take effect with the next message.
     pub(crate) fn redeclare(&mut self, spec: FeedSpec) {
+        self.place.take_if(|_| !spec.filters.is_empty());
         let head = &mut self.head;
         let is_new = |filter: &&String| {
             spec.wants_retained

@@ -10,7 +10,7 @@ use broker_admin_api::{MessagePlace, PersonRequest, PersonStep};
 
 use super::{FeedOperation, FeedStore, envelope};
 use crate::durable_sessions::{Operation, QueueSearch, SHARDS};
-use crate::feed::Queued;
+use crate::feed::{FeedPlace, Queued};
 use crate::person::{STEP_WORK, has_topic};
 use crate::stored::{MessageLost, StoredMessage};
 
@@ -163,6 +163,12 @@ impl FeedStore {
             }
         }
         chosen.load()
+    }
+
+    /// How far the feed has been filled from a stream.
+    #[must_use]
+    pub fn place(&self, name: &str) -> Option<FeedPlace> {
+        self.state().get_mut(name)?.place.clone()
     }
 
     /// The filters that still wait for their retained messages.
