@@ -21,7 +21,8 @@ pub use origin::{AuthProof, ConnectionOrigin};
 pub(crate) use outbound_alias::OutboundAliases;
 pub(crate) use output::{BufferPool, Output};
 pub(crate) use pending_ack::{AckKind, PendingAck, PendingAcks};
-pub(crate) use rate_limit::{RateLimit, least};
+pub use rate_limit::RateLimit;
+pub(crate) use rate_limit::least;
 pub(crate) use topic_alias::TopicAliases;
 
 use crate::codec::ReasonCode;

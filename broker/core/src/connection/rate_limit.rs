@@ -18,7 +18,7 @@ const PACKET_BYTES_MIN: u64 = 1024;
 
 /// The quotas of one client with the time up to which they are used up.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct RateLimit {
+pub struct RateLimit {
     publishes: Option<Meter>,
     bytes: Option<Meter>,
 }
@@ -53,12 +53,40 @@ impl RateLimit {
         (publishes.is_some() || bytes.is_some()).then(|| Box::new(Self { publishes, bytes }))
     }
 
-    /// Largest packet, in bytes, that the quota lets through in [`PACKET_SECONDS_MAX`].
-    pub(crate) fn packet_bytes_max(&self) -> u32 {
+    /// Largest packet, in bytes, that the quota lets through in half a minute.
+    #[must_use]
+    pub fn packet_bytes_max(&self) -> u32 {
         let bytes = self.bytes.as_ref().map_or(u64::MAX, |meter| {
             meter.per_second.saturating_mul(PACKET_SECONDS_MAX).max(PACKET_BYTES_MIN)
         });
         u32::try_from(bytes).unwrap_or(u32::MAX)
+    }
+
+    /// Counts a PUBLISH of this size, if a client would be read now. The rates become those of `quotas`.
+    ///
+    /// # Errors
+    /// The time from which the quotas allow one.
+    pub fn try_charge(&mut self, now: Millis, quotas: &Self, bytes: usize) -> Result<(), Millis> {
+        let rates = |it: &Self| [&it.publishes, &it.bytes].map(|it| Some(it.as_ref()?.per_second));
+        if rates(self) != rates(quotas) {
+            self.clone_from(quotas);
+        }
+        let free_at = Millis(self.used_until().saturating_sub(BURST_MICROS).div_ceil(1000));
+        if free_at > now {
+            return Err(free_at);
+        }
+        self.charge(now, bytes);
+        Ok(())
+    }
+
+    /// Whether it is as good as unused.
+    #[must_use]
+    pub fn is_at_rest(&self, now: Millis) -> bool {
+        self.used_until() / 1000 < now.0
+    }
+
+    fn used_until(&self) -> u64 {
+        self.publishes.iter().chain(&self.bytes).map(|meter| meter.used_until).max().unwrap_or(0)
     }
 
     /// Counts a PUBLISH of this size. Gives the time from which the next one may be read.

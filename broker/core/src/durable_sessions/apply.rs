@@ -162,6 +162,7 @@ impl<'a> Applying<'a> {
                 self.publish(publisher, receivers, is_retained, message, None)
             }
             Operation::PublishStamped(form) => self.publish_stamped(form),
+            Operation::PublishKeyed(form) => self.publish_keyed(&form),
             Operation::Feed(operation) => self.change_feeds(operation),
             Operation::PublishAnywhere { publisher, served, groups, is_retained, message } => {
                 let receivers = Receivers { shards: ALL_SHARDS, groups, served: Some(&served) };

@@ -108,4 +108,6 @@ pub enum OperationOutcome {
     Malformed,
     /// The operation names a feed that does not exist. Since feature level 5.
     NoFeed,
+    /// The message's idempotency key keeps it from being published. Since feature level 8.
+    Key(super::KeyOutcome),
 }

@@ -28,6 +28,8 @@ pub struct SessionTotals {
     pub delayed_messages: u64,
     /// Their bytes.
     pub delayed_bytes: u64,
+    /// Idempotency keys.
+    pub idempotency_keys: u64,
     /// Operations applied since the process started.
     pub operations: u64,
     /// Messages that a session had no room for since the process started, counted in each.
@@ -88,6 +90,7 @@ pub(super) struct Control {
     pub(super) attachments: u64,
     pub(super) proposers: BTreeMap<NodeId, Proposer>,
     pub(super) delayed: Delayed,
+    pub(super) keys: super::keys::Keys,
     pub(super) broadcasts: Broadcasts,
     pub(super) sweeps: Sweeps,
     pub(super) totals: SessionTotals,

@@ -15,6 +15,7 @@ impl Applying<'_> {
         let share = self.store.slice() / (1 + u64::from(has_both));
         self.spread(share);
         self.sweep(share);
+        self.control.keys.expire(self.now, super::keys::REMOVED_BY_EXPIRE);
         let end = match self.store.has_feature(Feature::Sweeps) {
             true => self.control.work.total + self.store.slice() / 2,
             false => u64::MAX,

@@ -29,6 +29,7 @@ mod group;
 mod index;
 mod inspect;
 mod install;
+mod keys;
 mod leave;
 mod operation;
 mod person;
@@ -76,6 +77,7 @@ pub use form::{MessageForm, WillForm};
 pub use index::{DurableGroup, DurableRoute};
 pub(crate) use inspect::StoredQueue;
 pub(crate) use install::PreparedSessions;
+pub use keys::{IdempotencyKey, KeyOutcome, KeyedForm};
 pub use operation::{
     AttachForm, DelayForm, DelayLimits, GroupForm, Operation, Pick, PublisherForm, SessionRef,
     StampedForm,

@@ -335,6 +335,8 @@ pub enum Operation<'a> {
     },
     /// A change of the wills of sessions in memory. With [`Feature::KeptWills`].
     Will(#[serde(borrow)] super::WillOperation<'a>),
+    /// A message for everybody, unless its key is known. With [`Feature::IdempotencyKeys`].
+    PublishKeyed(#[serde(borrow)] super::KeyedForm<'a>),
 }
 
 /// A message of QoS 1 or 2 for sessions and feeds. One commit gives it to both.

@@ -125,7 +125,7 @@ impl Applying<'_> {
         }
     }
 
-    fn retain(&mut self, message: &Arc<Message>) -> bool {
+    pub(super) fn retain(&mut self, message: &Arc<Message>) -> bool {
         let Some(publish) = message.publish() else { return false };
         let topic = publish.topic.into();
         let message = (!publish.payload.is_empty()).then(|| Message::clone(message));
@@ -275,7 +275,7 @@ impl Applying<'_> {
     }
 
     /// Has this batch's node send a message to those who are not in the state.
-    fn send_live(&mut self, audience: LiveAudience, message: &StoredMessage) {
+    pub(super) fn send_live(&mut self, audience: LiveAudience, message: &StoredMessage) {
         let (BatchOrigin { node, start, .. }, message) = (self.origin, message.clone());
         self.applied.live.push(LiveMessage { node, start, audience, message, will_at: None });
     }

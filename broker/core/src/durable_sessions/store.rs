@@ -261,7 +261,8 @@ impl SessionStore {
     pub fn totals(&self) -> SessionTotals {
         let control = self.control();
         let (delayed_messages, delayed_bytes) = control.delayed.totals();
-        SessionTotals { delayed_messages, delayed_bytes, ..control.totals }
+        let idempotency_keys = control.keys.len() as u64;
+        SessionTotals { delayed_messages, delayed_bytes, idempotency_keys, ..control.totals }
     }
 
     /// Messages that waited in all sessions after the last batch.
@@ -287,7 +288,8 @@ impl SessionStore {
         if self.control().is_unfinished() {
             return Some(Millis(0));
         }
-        let due = self.shards.iter().filter_map(|shard| lock(shard).next_due());
+        let keys = self.control().keys.next_due();
+        let due = self.shards.iter().filter_map(|shard| lock(shard).next_due()).chain(keys);
         due.chain(self.control().delayed.next()).min()
     }
 

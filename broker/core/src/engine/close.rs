@@ -34,6 +34,7 @@ impl Engine {
             self.leave(now, connection, WillFate::Published);
         }
         self.connections.remove(connection);
+        self.callers.remove(&connection);
         self.counters.connections = self.connections.len() as u64;
     }
 
@@ -187,7 +188,9 @@ impl Engine {
             let names = (&client_id, identity.username.as_deref());
             self.publish_will(now, &will, &authorizer, Publisher::gone(&client_id), names);
         }
-        self.effects.push(Effect::Release { client_id, claim });
+        if !client_id.is_http() {
+            self.effects.push(Effect::Release { client_id, claim });
+        }
     }
 
     /// Removes a session; others get what it leaves of Shared Subscriptions.

@@ -104,7 +104,11 @@ impl Engine {
             false => ClientId::new(connect.client_id),
         };
         let prefix = self.listeners().options_of(slot_of(id)).required_client_id_prefix.as_deref();
-        if prefix.is_some_and(|prefix| !client_id.as_str().starts_with(prefix)) {
+        if client_id.is_http() {
+            if !self.callers.contains_key(&id) {
+                return Err(ReasonCode::ClientIdentifierNotValid.into());
+            }
+        } else if prefix.is_some_and(|prefix| !client_id.as_str().starts_with(prefix)) {
             return Err(Fault::IdPrefix);
         }
         self.check_bans(now, id, &client_id, None)?;
@@ -147,8 +151,10 @@ impl Engine {
             self.refuse_user(now, connection, identity.username, reason_code);
             return;
         }
-        if self.config.options(state.listener).username_as_client_id {
-            let Some(name) = realm::name_of(identity.username.as_deref()) else {
+        if self.config.options(state.listener).username_as_client_id && !pending.client_id.is_http()
+        {
+            let name = realm::name_of(identity.username.as_deref());
+            let Some(name) = name.filter(|name| *name != ClientId::HTTP) else {
                 let reason = "the listener takes the user name as client identifier, and got none";
                 self.note(now, connection, ClientEventKind::Refused, reason);
                 return self.turn_away(now, connection, ReasonCode::NotAuthorized);
@@ -166,7 +172,7 @@ impl Engine {
             pending.identity = Some(identity);
         }
         if !self.connections.wants(|hooks| hooks.connect) {
-            self.claim_identifier(connection);
+            self.claim_identifier(now, connection);
         } else if let Some(ruling) =
             self.ask_hooks(now, slot_of(connection), Ticket::Connect, subject)
         {
@@ -177,14 +183,18 @@ impl Engine {
     pub(super) fn connect_ruled(&mut self, now: Millis, id: ConnectionId, ruling: &Ruling) {
         match ruling.refusal() {
             Some((code, text)) => self.refuse_saying(now, id, code, text),
-            None => self.claim_identifier(id),
+            None => self.claim_identifier(now, id),
         }
     }
 
     #[inline]
-    fn claim_identifier(&mut self, connection: ConnectionId) {
+    fn claim_identifier(&mut self, now: Millis, connection: ConnectionId) {
         let Some(state) = self.connections.get_mut(connection) else { return };
         state.stage = match std::mem::replace(&mut state.stage, Stage::Closing) {
+            Stage::Authenticating(pending) if pending.client_id.is_http() => {
+                state.stage = Stage::AwaitConnect;
+                return self.admit_caller(now, connection, pending);
+            }
             Stage::Authenticating(pending) => {
                 let (client_id, clean_start) = (pending.client_id.clone(), pending.clean_start);
                 self.effects.push(Effect::Claim { connection, client_id, clean_start });

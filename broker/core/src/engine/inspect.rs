@@ -89,10 +89,10 @@ impl Engine {
         self.connections.at(session.connection?)
     }
 
-    /// `None` for the remains of a session that lives elsewhere now.
+    /// `None` for the remains of a session that lives elsewhere now, and for a caller's.
     fn listed<'a>(&'a self, session: &'a Session) -> Option<Listed<'a>> {
         let has_left = session.durable.is_some() && session.connection.is_none();
-        let is_here = !has_left && session.given_away().is_none();
+        let is_here = !has_left && session.has_claim();
         is_here.then_some(Listed { engine: self, session })
     }
 }

@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `receive` | splits input into packets |
 //! | `connect`, `exchange`, `assigned_id` | handle CONNECT and authentication |
+//! | `callers` | serves the clients that stand for HTTP connections |
 //! | `attach`, `connack`, `close` | attach a session to a connection, and detach it |
 //! | `handover`, `redirect`, `moves` | move sessions between engines, and clients to other servers |
 //! | `publish`, `delayed`, `ack` | handle incoming messages and acknowledgements |
@@ -33,6 +34,7 @@ mod asked;
 mod assigned_id;
 mod attach;
 mod bans;
+mod callers;
 mod close;
 mod commit;
 mod config;
@@ -89,6 +91,7 @@ use std::sync::Arc;
 
 use broker_policy::Policy;
 
+pub use callers::{Caller, REPEATED, Terms};
 pub use config::*;
 pub(crate) use counters::DropReason;
 pub use counters::{Counters, Dropped, Limits};
@@ -107,8 +110,8 @@ pub use timeline::Applicant;
 pub use topics::AutoSubscription;
 pub use trial::{Admission, Obstacle};
 
-pub use crate::connection::{AuthProof, ConnectionOrigin, TopicAnswer};
-use crate::connection::{Connections, RateLimit};
+use crate::connection::Connections;
+pub use crate::connection::{AuthProof, ConnectionOrigin, RateLimit, TopicAnswer};
 use crate::interest::{Destination, FilterTable, InterestChange, InterestSeq, RemoteInterest};
 use crate::retained::RetainedSource;
 pub use crate::router::{AcknowledgeWhen, DurabilityRule};
@@ -122,6 +125,7 @@ pub struct Engine {
     policy: Arc<Policy>,
     retained: Arc<dyn RetainedSource>,
     connections: Connections,
+    callers: callers::Callers,
     sessions: Sessions,
     router: Router,
     gating: gate::Gating,
@@ -197,6 +201,7 @@ impl Engine {
             policy,
             retained,
             connections: Connections::default(),
+            callers: HashMap::default(),
             sessions: Sessions::default(),
             router,
             gating: gate::Gating::default(),
@@ -269,7 +274,7 @@ impl Engine {
 
     /// The claims of this engine's sessions, for the report to a new arbiter.
     pub fn claims(&self) -> impl Iterator<Item = (&ClientId, Claim)> {
-        let held = self.sessions.iter().filter(|(_, session)| session.given_away().is_none());
+        let held = self.sessions.iter().filter(|(_, session)| session.has_claim());
         held.map(|(_, session)| (&session.client_id, session.claim))
     }
 

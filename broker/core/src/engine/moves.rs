@@ -43,6 +43,8 @@ impl Engine {
 
     fn may_move(&self, connection: &Connection, is_forced: bool) -> bool {
         let session = connection.session.and_then(|slot| self.sessions.get(slot));
+        // A caller's request would fail.
+        let session = session.filter(|session| is_forced || !session.client_id.is_http());
         connection.is_open() && session.is_some_and(|session| is_forced || loses_nothing(session))
     }
 }

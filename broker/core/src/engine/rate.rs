@@ -44,9 +44,11 @@ impl Engine {
     }
 
     /// Gives the session's connection the quotas of its user and of its listener. (Each connection
-    /// of a user has them for itself.)
+    /// of a user has them for itself. The driver meters callers.)
     pub(super) fn set_rate_limit(&mut self, slot: SessionSlot) {
-        let Some(session) = self.sessions.get(slot) else { return };
+        let Some(session) = self.sessions.get(slot).filter(|it| !it.client_id.is_http()) else {
+            return;
+        };
         let Some(connection) = session.connection.and_then(|slot| self.connections.at_mut(slot))
         else {
             return;

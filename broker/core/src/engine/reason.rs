@@ -51,6 +51,42 @@ pub(super) const AUTH_WITHOUT_METHOD: &str = "auth needs an authentication metho
 const LACKS_ID_PREFIX: &str = "the client identifier does not begin as clientid_prefixes or \
                                required_client_id_prefix demands";
 
+/// What only callers by HTTP are told.
+pub(super) mod of_caller {
+    use super::{PacketType, ReasonCode};
+
+    pub(crate) const OTHER_MESSAGE: &str =
+        "this Idempotency-Key was used for another message: give each message its own";
+    pub(crate) const TOO_MANY_KEYS: &str =
+        "this user has too many idempotency keys of the last ten minutes: try again later";
+    pub(crate) const TAKES_NO_KEY: &str =
+        "messages to $delayed and $CONTROL take no Idempotency-Key: send it without one";
+    pub(crate) const NEEDS_UPGRADE: &str =
+        "keys and delays need feature level 8: try again when all brokers are upgraded";
+
+    pub(crate) const fn by_listener(code: ReasonCode) -> &'static str {
+        match code {
+            ReasonCode::QoSNotSupported => "this listener takes only qos=0",
+            ReasonCode::RetainNotSupported => "this listener retains nothing: leave out retain",
+            _ => "the topic is too long or too deep behind the listener's mount point",
+        }
+    }
+
+    pub(super) const fn text(packet: PacketType, code: ReasonCode) -> Option<&'static str> {
+        Some(match (packet, code) {
+            (PacketType::PubAck, ReasonCode::QuotaExceeded) => {
+                "a queue, a stream, the disk or the store of retained or delayed messages is full: \
+                 try again later"
+            }
+            (PacketType::PubAck, ReasonCode::ImplementationSpecificError) => {
+                "the cluster has not confirmed the message: send it again, which is harmless if it \
+                 has an Idempotency-Key"
+            }
+            _ => return None,
+        })
+    }
+}
+
 impl From<ReasonCode> for Fault {
     fn from(reason_code: ReasonCode) -> Self {
         Self::Code(reason_code)
@@ -252,7 +288,11 @@ impl Outputs<'_> {
             }
             _ => self.connections.take_remark(slot, None),
         };
-        let text = remark.map(Cow::Owned).or_else(|| fault.text(packet.packet_type(), self.config));
+        let kind = packet.packet_type();
+        let for_caller =
+            of_caller::text(kind, fault.reason_code()).filter(|_| self.is_caller(slot));
+        let text = remark.map(Cow::Owned).or(for_caller.map(Cow::Borrowed));
+        let text = text.or_else(|| fault.text(kind, self.config));
         self.send_with_reason(slot, packet, text.as_deref());
     }
 
@@ -280,7 +320,7 @@ impl Outputs<'_> {
 
     /// Mosquitto sends none; a client may not want them [MQTT-3.1.2-29].
     fn wants_reason(&self, slot: ConnectionSlot) -> bool {
-        self.config.mqtt.profile != Profile::Mosquitto
+        (self.config.mqtt.profile != Profile::Mosquitto || self.is_caller(slot))
             && self.connections.at(slot).is_some_and(|connection| {
                 connection.version.is_v5() && connection.wants_problem_information
             })

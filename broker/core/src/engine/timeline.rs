@@ -75,6 +75,8 @@ impl Engine {
         let mut entry = Entry::new(now, kind, self.connections.address(id), reason.into());
         let session = connection.session.and_then(|slot| self.sessions.get(slot));
         let (client_id, identity) = match (session, connection.stage.pending()) {
+            // Callers come and go with their requests, which would look like one flapping client.
+            (Some(session), _) if session.client_id.is_http() => return,
             (Some(session), _) => {
                 entry.claims = [session.claim; 2];
                 (Some(&session.client_id), Some(&session.identity))

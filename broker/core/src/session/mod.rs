@@ -124,6 +124,11 @@ pub(crate) struct Session {
 }
 
 impl Session {
+    /// Whether it holds its Client Identifier: it is neither given away nor a caller's.
+    pub(crate) fn has_claim(&self) -> bool {
+        self.given_away().is_none() && !self.client_id.is_http()
+    }
+
     /// Whether it can outlive its connection, so that messages must be kept until acknowledged.
     pub(crate) const fn is_persistent(&self) -> bool {
         self.expiry_seconds > 0

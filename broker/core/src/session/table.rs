@@ -32,14 +32,16 @@ impl Sessions {
         self.serial
     }
 
-    /// Adds a session; there must be none of its Client Identifier.
+    /// Adds a session; there must be none of its Client Identifier. A caller's gets no name.
     pub(crate) fn insert(&mut self, session: Session) -> SessionSlot {
         let client_id = session.client_id.clone();
         let slot = self.slots.vacant() as SessionSlot;
         self.by_user.insert(session.identity.username.as_deref(), slot);
         self.slots.insert(session);
-        let earlier = self.by_client_id.insert(client_id, slot);
-        debug_assert!(earlier.is_none(), "one session per client identifier");
+        if !client_id.is_http() {
+            let earlier = self.by_client_id.insert(client_id, slot);
+            debug_assert!(earlier.is_none(), "one session per client identifier");
+        }
         slot
     }
 

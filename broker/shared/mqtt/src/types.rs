@@ -14,6 +14,15 @@ use serde::{Deserialize, Serialize};
 pub struct ClientId(Arc<str>);
 
 impl ClientId {
+    /// The identifier of everybody who comes by HTTP. It holds a wildcard, so no rule with `%c` matches it.
+    pub const HTTP: &str = "#http";
+
+    /// Whether it is [`Self::HTTP`].
+    #[must_use]
+    pub fn is_http(&self) -> bool {
+        self.as_str() == Self::HTTP
+    }
+
     /// Wraps an identifier that the codec has validated.
     #[must_use]
     pub fn new(id: &str) -> Self {

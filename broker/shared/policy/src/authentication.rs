@@ -1,5 +1,7 @@
 //! May this client connect? Cheap checks first, the password last and apart. Pure.
 
+use mqtt_protocol::types::ClientId;
+
 use crate::password::PasswordHash;
 use crate::realm;
 use crate::snapshot::Policy;
@@ -174,7 +176,8 @@ impl Policy {
         };
         if client.disabled {
             Err(RefusalReason::Suspended)
-        } else if client.allows_client_id(client_id) {
+        } else if client.allows_client_id(client_id) || client_id == ClientId::HTTP {
+            // A caller by HTTP chooses no identifier, and can take over nobody.
             Ok(())
         } else {
             Err(RefusalReason::ClientIdNotAllowed)

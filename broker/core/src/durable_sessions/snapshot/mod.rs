@@ -8,6 +8,7 @@
 //! message `[u32 length][message]`. What has a length in front is postcard. From feature level 5 on, the
 //! feeds follow (`feeds.rs`), and from level 7 on `[u32 length][broadcasts][u32 length][sweeps]` and the
 //! kept wills (`wills/table.rs`).
+//! From level 8 on, `[u32 length][idempotency keys]` stands before the wills.
 //!
 //! With links, a session has no messages in front and an empty queue. Its queue follows it (`linked.rs`).
 
@@ -39,6 +40,7 @@ pub struct SessionsSnapshot {
     control: ControlForm,
     records: Records,
     delayed: Delayed,
+    keys: super::keys::Keys,
     broadcasts: Broadcasts,
     sweeps: Sweeps,
     feeds: FeedsState,
@@ -66,6 +68,7 @@ impl SessionStore {
             control: form,
             records,
             delayed,
+            keys: control.keys.clone(),
             broadcasts,
             sweeps: control.sweeps.clone(),
             feeds,
@@ -77,8 +80,15 @@ impl SessionStore {
     pub(crate) fn prepare(&self, snapshot: SessionsSnapshot) -> PreparedSessions {
         let ControlForm { attachments, proposers, turns } = snapshot.control;
         let SessionsSnapshot { records, delayed, broadcasts, sweeps, feeds, wills, .. } = snapshot;
-        let control =
-            Control { attachments, proposers, delayed, broadcasts, sweeps, ..Control::default() };
+        let control = Control {
+            attachments,
+            proposers,
+            delayed,
+            broadcasts,
+            sweeps,
+            keys: snapshot.keys,
+            ..Control::default()
+        };
         PreparedSessions::new(self.seed, control, records, turns, feeds, wills)
     }
 

@@ -59,10 +59,14 @@ impl SessionsSnapshot {
             true => reader.take_part()?,
             false => Default::default(),
         };
+        let keys = match Feature::IdempotencyKeys.is_in(feature_level) {
+            true => reader.take_part()?,
+            false => Default::default(),
+        };
         let wills = match Feature::KeptWills.is_in(feature_level) {
             true => crate::durable_sessions::wills::Wills::read(reader)?,
             false => Default::default(),
         };
-        Some(Self { control, records, delayed, broadcasts, sweeps, feeds, wills })
+        Some(Self { control, records, delayed, keys, broadcasts, sweeps, feeds, wills })
     }
 }

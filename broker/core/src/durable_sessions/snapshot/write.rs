@@ -70,6 +70,9 @@ impl SessionsSnapshot {
         if Feature::Sweeps.is_in(feature_level) {
             sink.put_part(&self.sweeps)?;
         }
+        if Feature::IdempotencyKeys.is_in(feature_level) {
+            sink.put_part(&self.keys)?;
+        }
         if Feature::KeptWills.is_in(feature_level) {
             self.wills.write(sink)?;
         }

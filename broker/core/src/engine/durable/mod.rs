@@ -10,6 +10,7 @@ mod attach;
 mod feeds;
 mod for_state;
 mod inbound;
+mod keyed;
 mod lost;
 mod outbound;
 mod settle;
@@ -21,6 +22,7 @@ use std::sync::Arc;
 
 pub(super) use for_state::ForState;
 pub(super) use inbound::{Proposed, Published};
+pub(super) use keyed::Keyed;
 pub(super) use settle::Wait;
 pub(super) use wills::WillEnd;
 

@@ -8,7 +8,7 @@ use super::lost::End;
 use super::subscribe::{DurableSubscribe, DurableUnsubscribe};
 use crate::codec::ReasonCode;
 use crate::connection::{AckKind, slot_of};
-use crate::durable_sessions::OperationOutcome;
+use crate::durable_sessions::{KeyOutcome, OperationOutcome};
 use crate::session::{RetainedCursor, SessionSlot};
 use crate::types::{ClientId, ConnectionId, Millis, PacketId};
 
@@ -23,6 +23,8 @@ pub(in crate::engine) enum Wait {
     Look(ClientId, Claim),
     /// PUBACK or PUBREC to a publisher.
     Ack(ProposalId),
+    /// PUBACK for a message with a key, and whether anybody wants it.
+    Keyed(ConnectionId, PacketId, bool),
     /// Nothing, but a message for feeds counts with these bytes until it is committed or lost.
     Offer(usize),
     /// CONNACK.
@@ -67,6 +69,8 @@ pub(in crate::engine) enum Verdict {
     Unavailable,
     /// The session is another connection's.
     Stale,
+    /// Its idempotency key keeps it from being published.
+    Key(KeyOutcome),
     /// It may be carried out still, or be lost.
     Unknown,
 }
@@ -81,6 +85,7 @@ impl Verdict {
             OperationOutcome::Full => Self::Full,
             OperationOutcome::Malformed | OperationOutcome::NoFeed => Self::Refused,
             OperationOutcome::Stale => Self::Stale,
+            OperationOutcome::Key(outcome) => Self::Key(outcome),
         }
     }
 }
@@ -118,6 +123,7 @@ impl Engine {
             Wait::Detach(end) => self.durable.detached(now, *end, verdict),
             Wait::Look(client_id, claim) => self.proposals().looked(now, client_id, claim, verdict),
             Wait::Ack(proposal) => self.settle_publish(now, proposal, verdict),
+            Wait::Keyed(id, packet, is_wanted) => self.settle_keyed(id, packet, is_wanted, verdict),
             Wait::Attach(arrival) => self.attached(now, arrival, verdict),
             Wait::Discard(arrival) => self.discarded(now, arrival, verdict),
             Wait::Will(connection) => self.will_answered(now, connection, verdict),
@@ -205,7 +211,7 @@ impl Engine {
         let is_full_told = is_v5 && self.config.mqtt.profile != Profile::Mosquitto;
         let kind = connection.pending_acks.as_ref().and_then(|acks| acks.kind_of(proposal));
         let refusal = match verdict {
-            Verdict::Done | Verdict::Attached { .. } => None,
+            Verdict::Done | Verdict::Attached { .. } | Verdict::Key(_) => None,
             // 3.1.1 has no word for it: the message is dropped, as full queues drop messages.
             Verdict::Full if !is_full_told => None,
             Verdict::Full | Verdict::Refused if is_v5 => Some(ReasonCode::QuotaExceeded),

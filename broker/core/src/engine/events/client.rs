@@ -110,7 +110,7 @@ impl Engine {
         slot: SessionSlot,
         subscription: &Subscription,
     ) {
-        let Some(stamp) = self.deliveries().event_stamp(now, event, slot) else { return };
+        let Some(stamp) = self.stamp_of_client(now, event, slot) else { return };
         let Subscription { filter, options, .. } = subscription;
         self.durable.emit(event, stamp, json!({"topic": &**filter, "qos": options.qos.as_u8()}));
         self.offer_events_of(slot);
@@ -118,7 +118,13 @@ impl Engine {
 
     fn stamp_of_open(&mut self, now: Millis, event: Event, id: ConnectionId) -> Option<Stamp> {
         let slot = self.connections.get(id).filter(|state| state.is_open())?.session?;
-        self.deliveries().event_stamp(now, event, slot)
+        self.stamp_of_client(now, event, slot)
+    }
+
+    /// A caller makes none of these events: a rule would take its user's device for gone.
+    fn stamp_of_client(&mut self, now: Millis, event: Event, slot: SessionSlot) -> Option<Stamp> {
+        let stamp = self.deliveries().event_stamp(now, event, slot)?;
+        (!self.sessions.get(slot)?.client_id.is_http()).then_some(stamp)
     }
 
     fn emit_of_connection(

@@ -162,21 +162,7 @@ impl Engine {
         publish: &Publish<'_>,
         decision: Box<Decision>,
     ) -> Option<Outcome> {
-        let made = match &decision.verdict {
-            Verdict::Pass => Some(*publish),
-            Verdict::Changed(made) => self.packet_of(now, made),
-            Verdict::Refuse | Verdict::Disconnect => None,
-        };
-        let Some(made) = made else {
-            self.refuse(now, id, session, publish, &decision);
-            return None;
-        };
-        if decision.verdict != Verdict::Pass {
-            let why = || decision.words(publish.topic);
-            self.outputs().tap(|tap| tap.taken(session, publish, TraceVerdict::None, &why()));
-        }
-        // It takes the place of the client's packet in the exchange of its QoS.
-        let made = Publish { qos: publish.qos, packet_id: publish.packet_id, ..made };
+        let made = self.made_by(now, id, session, publish, &decision)?;
         let route = self.router.take_route(made.topic, &self.sessions);
         let outcome = self.route_publish(now, session, &made, route, made.topic == publish.topic);
         if let Some(client) = self.sessions.get(session).filter(|_| !decision.also.is_empty()) {
@@ -186,6 +172,32 @@ impl Engine {
             self.publish_further(now, &decision.also, author);
         }
         Some(outcome)
+    }
+
+    /// The message that goes on after a decision. `None`: it is refused, and its publisher is told.
+    pub(in crate::engine) fn made_by<'a>(
+        &mut self,
+        now: Millis,
+        id: ConnectionId,
+        session: SessionSlot,
+        publish: &Publish<'a>,
+        decision: &'a Decision,
+    ) -> Option<Publish<'a>> {
+        let made = match &decision.verdict {
+            Verdict::Pass => Some(*publish),
+            Verdict::Changed(made) => self.packet_of(now, made),
+            Verdict::Refuse | Verdict::Disconnect => None,
+        };
+        let Some(made) = made else {
+            self.refuse(now, id, session, publish, decision);
+            return None;
+        };
+        if decision.verdict != Verdict::Pass {
+            let why = || decision.words(publish.topic);
+            self.outputs().tap(|tap| tap.taken(session, publish, TraceVerdict::None, &why()));
+        }
+        // It takes the place of the client's packet in the exchange of its QoS.
+        Some(Publish { qos: publish.qos, packet_id: publish.packet_id, ..made })
     }
 
     fn refuse(

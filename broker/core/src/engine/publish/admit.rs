@@ -50,7 +50,7 @@ impl<'a> Amendment<'a> {
 
 impl Engine {
     /// Decides whether the message goes on.
-    #[inline]
+    #[inline(always)]
     pub(super) fn admit_publish(
         &mut self,
         now: Millis,
@@ -117,6 +117,7 @@ impl Engine {
 
     /// Whether the client may publish to the route's topic. The answer for the last two topics is
     /// remembered as long as their routes live, unless it is a source's. `None`: the source is asked.
+    #[inline(always)]
     fn may_use_route(
         &mut self,
         now: Millis,
@@ -219,6 +220,7 @@ impl Deliveries<'_> {
     }
 
     /// Spec: MQTT 5.0 section 3.3.4 [MQTT-3.3.4-7].
+    #[inline(always)]
     fn check_receive_maximum(
         &self,
         slot: ConnectionSlot,

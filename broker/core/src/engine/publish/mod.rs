@@ -3,6 +3,7 @@
 
 mod acknowledge;
 mod admit;
+mod caller;
 mod command;
 mod route;
 
@@ -39,6 +40,9 @@ impl Engine {
         id: ConnectionId,
         publish: &Publish<'_>,
     ) -> Result<(), Fault> {
+        if !self.callers.is_empty() && self.callers.contains_key(&id) {
+            return self.handle_callers_publish(now, id, publish);
+        }
         let slot = slot_of(id);
         let aliases = self.deliveries().resolve_alias(slot, publish)?;
         let mut own_topic = String::new();
