@@ -48,6 +48,8 @@ pub struct AdminParts {
     pub gate: Gate,
     /// Sources of identity.
     pub logins: Arc<Logins>,
+    /// The counters of publishing by HTTP.
+    pub http: Arc<crate::worker::HttpShared>,
     /// Rules, sinks and bridges.
     pub integrations: Integrations,
     /// The compiled schemas, and their counters.

@@ -7,6 +7,7 @@ mod cluster;
 mod console;
 #[cfg(feature = "extensions")]
 mod extensions;
+mod http;
 mod mosquitto;
 mod mqtt;
 mod nodes;

@@ -1,4 +1,4 @@
-//! Mosquitto 2.1's HTTP API, on listeners with protocol `http` or `https`.
+//! Mosquitto 2.1's HTTP API, on listeners with protocol `http` or `https` and no `http_publish`.
 //!
 //! Layer: below the listeners. IO, on the main thread. A caller logs in as an MQTT client of that
 //! listener would, and needs the right to receive the topic that equals the request's path.
@@ -10,12 +10,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use axum::extract::Request;
-use axum::http::header::{ACCESS_CONTROL_ALLOW_ORIGIN, ALLOW, AUTHORIZATION, WWW_AUTHENTICATE};
-use axum::http::{HeaderMap, Method, StatusCode};
+use axum::http::header::{ACCESS_CONTROL_ALLOW_ORIGIN, ALLOW, WWW_AUTHENTICATE};
+use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::{Json, Router};
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use broker_config::{Bind, ClientCertificates, Listener};
 use broker_policy::RefusalReason;
 use percent_encoding::percent_decode_str;
@@ -23,14 +21,13 @@ use serde_json::{Map, Value, json};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
 use tokio_rustls::TlsAcceptor;
-use zeroize::Zeroizing;
 
 use crate::admin::{
     ConnectionError, HANDSHAKE_TIMEOUT, OPEN_HEAD_TIMEOUT, RequestPermits, requests,
 };
 use crate::audit::{Attempt, Refused, refused};
 use crate::sys::SysTree;
-use crate::worker::{Credentials, HttpLogins, WorkerShared};
+use crate::worker::{Credentials, HttpLogins, WorkerShared, basic_credentials};
 use broker_cluster::meta::MetaGroup;
 use broker_cluster::threads::{ClientSocket, ListenerId};
 use broker_process::sync::lock;
@@ -139,7 +136,12 @@ impl HttpApi {
     async fn answer(self: Arc<Self>, origin: Origin, request: Request) -> Response {
         let (request, _) = request.into_parts();
         if request.method != Method::GET {
-            let text = "Invalid HTTP Method\n";
+            let text = match request.uri.path().starts_with("/topics") {
+                true => {
+                    "This listener only reads. To take messages, set its http_publish = true.\n"
+                }
+                false => "Invalid HTTP Method\n",
+            };
             return (StatusCode::METHOD_NOT_ALLOWED, [(ALLOW, "GET")], text).into_response();
         }
         let listeners = self.listeners();
@@ -147,7 +149,7 @@ impl HttpApi {
         let Some((listener, path)) = listener.zip(plain_path(request.uri.path())) else {
             return not_found();
         };
-        let credentials = credentials(&request.headers);
+        let credentials = basic_credentials(&request.headers);
         let verdict = self.logins.may_read(origin.listener, listener, credentials.as_ref(), &path);
         match verdict.await {
             Ok(true) => {}
@@ -181,19 +183,6 @@ fn plain_path(encoded: &str) -> Option<String> {
     let path = percent_decode_str(encoded).decode_utf8().ok()?;
     let is_plain = |level: &str| !matches!(level, "" | "." | "..") && !level.contains('\0');
     path.strip_prefix('/')?.split_terminator('/').all(is_plain).then(|| path.into_owned())
-}
-
-/// Source: RFC 7617.
-fn credentials(headers: &HeaderMap) -> Option<Credentials> {
-    let (scheme, encoded) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
-    let encoded = scheme.eq_ignore_ascii_case("basic").then_some(encoded.trim())?;
-    let decoded = Zeroizing::new(STANDARD.decode(encoded).ok()?);
-    let (username, password) = std::str::from_utf8(&decoded).ok()?.split_once(':')?;
-    // The broker's own names of realms and sources hold NUL, as no MQTT client's does.
-    (!username.contains('\0')).then(|| Credentials {
-        username: username.into(),
-        password: Zeroizing::new(password.as_bytes().to_vec()),
-    })
 }
 
 fn describe(listener: &Listener) -> Value {

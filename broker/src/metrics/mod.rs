@@ -8,6 +8,7 @@ mod cluster;
 mod enrolment;
 mod extensions;
 mod forwarded;
+mod http;
 mod hub;
 mod limits;
 mod login_sources;
@@ -53,6 +54,7 @@ impl Metrics {
         self.publishes(&mut page)?;
         self.workers(&mut page)?;
         self.listeners(&mut page)?;
+        self.http(&mut page)?;
         self.limits(&mut page)?;
         self.memory(&mut page)?;
         self.cluster(&mut page)?;

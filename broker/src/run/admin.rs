@@ -81,6 +81,7 @@ pub(super) fn parts(
         turns: Arc::clone(&broker.cluster.turns),
         workers: broker.workers.handles(),
         logins: broker.workers.logins(),
+        http: Arc::clone(&broker.workers.http),
         integrations: broker.integrations.clone(),
         schemas: broker.workers.schemas.clone(),
         extensions: broker.workers.extensions.clone(),

@@ -379,7 +379,7 @@ fn accept_clients(
             listener.tell_opened(opening.clone());
         }
         listener.http_api =
-            listener.listener.protocol.is_http().then(|| Arc::clone(&broker.http_api));
+            listener.listener.serves_http_api().then(|| Arc::clone(&broker.http_api));
         let admission = Arc::clone(&broker.admission);
         let run = listener::run(listener, broker.workers.handles(), admission, gate.clone());
         broker.tasks.spawn(run);

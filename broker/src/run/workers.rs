@@ -47,6 +47,7 @@ pub(super) fn shared(
         tls: Arc::clone(tls),
         passwords,
         logins,
+        http: Arc::default(),
         secret: meta.secret(),
         policy,
         schemas: InForce::default(),
@@ -65,6 +66,7 @@ pub(super) struct Workers {
     handles: Arc<[WorkerHandle]>,
     threads: Vec<JoinHandle<io::Result<()>>>,
     logins: Arc<Logins>,
+    pub(super) http: Arc<worker::HttpShared>,
     pub(super) schemas: InForce,
     pub(super) extensions: crate::extensions::InForce,
     /// Closed when the hub has ended.
@@ -84,8 +86,8 @@ impl Workers {
             .map(|(handle, inbox)| worker::start(shared.clone(), handle.clone(), inbox))
             .collect::<io::Result<_>>()
             .map_err(|source| StartError::Thread { name: "worker", source })?;
-        let WorkerShared { logins, schemas, extensions, .. } = shared;
-        Ok(Self { handles, threads, logins, schemas, extensions, hub })
+        let WorkerShared { logins, http, schemas, extensions, .. } = shared;
+        Ok(Self { handles, threads, logins, http, schemas, extensions, hub })
     }
 
     pub(super) fn logins(&self) -> Arc<Logins> {
@@ -157,8 +159,8 @@ mod tests {
         threads: Vec<JoinHandle<io::Result<()>>>,
         hub: mpsc::Sender<ToHub>,
     ) -> String {
-        let (logins, schemas, extensions) = Default::default();
-        let mut workers = Workers { handles, threads, logins, schemas, extensions, hub };
+        let (logins, http, schemas, extensions) = Default::default();
+        let mut workers = Workers { handles, threads, logins, http, schemas, extensions, hub };
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         runtime.block_on(workers.failure())
     }

@@ -8,6 +8,7 @@ use broker_core::engine::{Applicant, ConnectionOrigin};
 use broker_core::types::ConnectionId;
 
 use super::handshake::shake_hands;
+use super::http;
 use super::linger::LINGER;
 use super::readers::receive;
 use super::socket::{Phase, Socket};
@@ -33,7 +34,7 @@ pub(super) fn accept(worker: &Rc<Worker>, accepted: AcceptedSocket) {
         let connection = worker.engine.borrow_mut().connection_opened(since, origin);
         worker.engine.borrow_mut().note_address(connection, address);
         let transport = Transport::new(socket.into(), None, None);
-        return open(worker, connection, id, transport, slot, place);
+        return open(worker, connection, id, transport, Some(slot), place);
     }
     let stream = match Stream::try_from(socket) {
         Ok(stream) => stream,
@@ -52,6 +53,11 @@ pub(super) fn accept(worker: &Rc<Worker>, accepted: AcceptedSocket) {
         let handshake = contained(shake_hands(&worker, stream, id, listener, &mut place, &time));
         let timeout = Duration::from_millis(worker.shared.engine.connect_timeout_millis());
         match time.within(timeout, handshake).await {
+            Some(Ok((transport, origin, certificate))) if listener.http_publish => {
+                let address = place.proxied().or(address);
+                let peer = http::Peer { listener: id, address, origin, certificate, place };
+                http::start(&worker, transport, peer, slot);
+            }
             Some(Ok((transport, origin, certificate))) => {
                 let refusal = worker.refusal_of_revoked(&transport).or(place.refusal());
                 let origin = ConnectionOrigin { listener: id.0, refusal, ..origin };
@@ -59,7 +65,7 @@ pub(super) fn accept(worker: &Rc<Worker>, accepted: AcceptedSocket) {
                 let since = worker.shared.clock.at(accepted + time.waited());
                 let connection = worker.engine.borrow_mut().connection_opened(since, origin);
                 worker.engine.borrow_mut().note_address(connection, place.proxied().or(address));
-                open(&worker, connection, id, transport, slot, place);
+                open(&worker, connection, id, transport, Some(slot), place);
                 // CONNECT may have come already, but it is answered at the end of the pass.
                 if let Some(socket) = worker.socket(connection) {
                     socket.certificate.set(certificate);
@@ -99,12 +105,13 @@ fn note_failed(worker: &Worker, address: Option<SocketAddr>, username: Option<&s
     worker.engine.borrow_mut().note_refused(worker.shared.clock.now(), who, reason.into());
 }
 
-fn open(
+/// Gives a connection that the engine knows its socket.
+pub(super) fn open(
     worker: &Rc<Worker>,
     connection: ConnectionId,
     listener: ListenerId,
     transport: Transport,
-    slot: ConnectionSlot,
+    slot: Option<ConnectionSlot>,
     place: ConnectionPermit,
 ) {
     let socket = Rc::new(Socket::new(connection, listener, transport, slot, place));

@@ -17,6 +17,7 @@ mod extension_login;
 mod extension_rights;
 mod flush;
 mod handshake;
+mod http;
 mod http_login;
 mod inbox;
 mod inspect;
@@ -60,6 +61,8 @@ use broker_cluster::threads::{Clock, ControlQueue, ToHub, ToWorker, WorkerHandle
 use broker_tls::TlsStore;
 
 pub(crate) use drain::Portions;
+pub use http::HttpShared;
+pub(crate) use http::basic_credentials;
 pub(crate) use http_login::{Credentials, HttpLogins};
 use state::Worker;
 
@@ -81,6 +84,8 @@ pub struct WorkerShared {
     pub passwords: Arc<PasswordPool>,
     /// Sources of identity.
     pub logins: Arc<Logins>,
+    /// Quotas and counters of publishing by HTTP.
+    pub http: Arc<HttpShared>,
     /// What the salts of users who are not there follow from.
     pub secret: SharedSecret,
     /// The rights to enforce until the hub sends others.

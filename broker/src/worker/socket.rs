@@ -64,7 +64,8 @@ pub(super) struct Socket {
     pub(super) bytes_in: Cell<u64>,
     /// Bytes of MQTT packets to the client.
     pub(super) bytes_out: Cell<u64>,
-    _slot: ConnectionSlot,
+    /// `None` for a login on an HTTP connection, which holds the slot itself.
+    _slot: Option<ConnectionSlot>,
 }
 
 /// A worker's buffer, shared by all its sockets: an idle connection owns none.
@@ -99,7 +100,7 @@ impl Socket {
         connection: ConnectionId,
         listener: ListenerId,
         transport: Transport,
-        slot: ConnectionSlot,
+        slot: Option<ConnectionSlot>,
         place: ConnectionPermit,
     ) -> Self {
         Self {

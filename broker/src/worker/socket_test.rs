@@ -17,7 +17,7 @@ fn after(bytes: &[u8], is_websocket: bool) -> (Socket, UnixStream) {
     let transport = Transport::new(ClientSocket::Unix(own).into(), None, websocket);
     let slot = ConnectionSlot::take(&Arc::default(), &Arc::default(), true);
     let place = Admission::new(AdmissionLimits::NONE).enter(None, false).unwrap();
-    (Socket::new(ConnectionId(0), ListenerId(0), transport, slot, place), client)
+    (Socket::new(ConnectionId(0), ListenerId(0), transport, Some(slot), place), client)
 }
 
 fn read(socket: &Socket) -> Option<ReadProgress> {

@@ -6,6 +6,7 @@ mod confined;
 mod deliver;
 mod examples;
 mod hooks;
+mod http;
 mod life;
 mod logins;
 mod peer;

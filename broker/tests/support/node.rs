@@ -146,6 +146,7 @@ impl Node {
             tls: Arc::clone(&tls),
             passwords: Arc::new(PasswordPool::start(1).unwrap()),
             logins: Arc::default(),
+            http: Arc::default(),
             secret: Arc::default(),
             policy: Arc::new(options.policy),
             schemas: Default::default(),

@@ -159,6 +159,7 @@ impl OutsideCa {
 }
 
 /// A verified client certificate of a source of identity.
+#[derive(Clone)]
 pub struct OutsideCertificate {
     /// The user name.
     pub name: Arc<str>,

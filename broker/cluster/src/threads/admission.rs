@@ -234,6 +234,22 @@ impl ConnectionPermit {
         &self.admission
     }
 
+    /// The place of one login on this HTTP connection. It counts only among its user's connections.
+    #[must_use]
+    pub fn for_login(&self, address: Option<SocketAddr>) -> Self {
+        Self {
+            admission: Arc::clone(&self.admission),
+            is_counted: false,
+            refusal: None,
+            is_in: Cell::new(false),
+            waits: Cell::new(false),
+            counted: RefCell::new(Some(Box::new(Counted {
+                proxied: address,
+                ..Counted::default()
+            }))),
+        }
+    }
+
     /// What its CONNECT is to be refused with.
     #[must_use]
     pub const fn refusal(&self) -> Option<ReasonCode> {

@@ -316,6 +316,11 @@ pub trait MemorySocket: std::fmt::Debug + Send {
 
     /// Tells the client that no more bytes come.
     fn shut_down(&self);
+
+    /// The certificates of the connection that this one stands for.
+    fn client_chain(&self) -> &[rustls::pki_types::CertificateDer<'static>] {
+        &[]
+    }
 }
 
 /// A socket on its way to a worker.

@@ -11,6 +11,7 @@ mod wire;
 
 use std::io;
 
+use broker_cluster::threads::ClientSocket;
 use rustls::pki_types::CertificateDer;
 
 pub(super) use stream::Stream;
@@ -51,7 +52,21 @@ impl Transport {
 
     /// The certificates that the client showed, in this handshake or in the one that it resumed.
     pub(super) fn client_chain(&self) -> &[CertificateDer<'static>] {
-        self.tls.as_ref().and_then(|tls| tls.state().peer_certificates()).unwrap_or_default()
+        match (&self.tls, &self.wire) {
+            (Some(tls), _) => tls.state().peer_certificates().unwrap_or_default(),
+            (None, Wire::Memory(client)) => client.client_chain(),
+            (None, Wire::Kernel(_)) => &[],
+        }
+    }
+
+    /// Has the runtime watch the socket again, for a client that speaks HTTP.
+    pub(super) fn into_stream(self) -> io::Result<(Stream, Option<Box<Tls>>)> {
+        let socket = match self.wire {
+            Wire::Kernel(it) if it.local_addr()?.is_unix() => ClientSocket::Unix(it.into()),
+            Wire::Kernel(it) => ClientSocket::Tcp(it.into()),
+            Wire::Memory(client) => ClientSocket::Memory(client),
+        };
+        Ok((socket.try_into()?, self.tls))
     }
 
     /// Takes bytes as the socket gave them and hands out the client's, in one or more pieces.

@@ -1,0 +1,148 @@
+//! What the head of a request asks for, and who asks. Pure.
+
+use std::time::Duration;
+
+use axum::http::header::{AUTHORIZATION, CONTENT_ENCODING, ORIGIN};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use zeroize::Zeroizing;
+
+use super::answer::Answer;
+use super::message::{Message, unescape};
+use crate::worker::Credentials;
+
+/// The longest wait for a device's reply.
+const REPLY_MAX: Duration = Duration::from_secs(60);
+
+const KEY_BYTES_MAX: usize = 255;
+
+/// What a request asks for.
+pub(super) enum Asked {
+    /// One message, still without its payload, and how long to wait for a reply.
+    Publish(Message, Option<Duration>),
+    /// JSON lines, with their defaults.
+    Batch(Message),
+    /// The retained message of a topic.
+    Retained(String),
+}
+
+/// The method that a path takes.
+pub(super) fn method_of(path: &str) -> Option<&'static str> {
+    match path {
+        _ if path == "/topics" || path.starts_with("/topics/") => Some("POST"),
+        _ => path.starts_with("/retained/").then_some("GET"),
+    }
+}
+
+/// Refuses what is not worth a login.
+pub(super) fn screen(head: &Parts) -> Result<(), Answer> {
+    // A browser adds its stored password or certificate to the request of any page.
+    if head.headers.contains_key(ORIGIN)
+        || head.headers.get("sec-fetch-site").is_some_and(|site| site != "none")
+    {
+        let text =
+            "web pages may not use this listener: use MQTT over WebSocket, or send no Origin";
+        return Err(Answer::new(StatusCode::FORBIDDEN, text));
+    }
+    let routes = "use POST /topics/TOPIC, POST /topics or GET /retained/TOPIC";
+    match method_of(head.uri.path()) {
+        None => Err(Answer::new(StatusCode::NOT_FOUND, routes)),
+        Some(method) if head.method != method => {
+            Err(Answer::new(StatusCode::METHOD_NOT_ALLOWED, routes))
+        }
+        Some(_) if head.headers.get(CONTENT_ENCODING).is_some_and(|it| it != "identity") => {
+            let text = "the broker unpacks no body: send it without Content-Encoding";
+            Err(Answer::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, text))
+        }
+        Some(_) => Ok(()),
+    }
+}
+
+/// Reads a [screened](screen) request. The path is not normalised: `a//b` and `a/../b` are topics.
+pub(super) fn read(head: &Parts) -> Result<Asked, Answer> {
+    let topic = head.uri.path().splitn(3, '/').nth(2);
+    let topic = topic.map(|topic| unescape("the topic", topic.as_bytes())).transpose()?;
+    let (mut message, mut reply) = (Message::default(), None);
+    if topic.is_some() {
+        message.read_headers(&head.headers)?;
+    }
+    for pair in head.uri.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty()) {
+        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+        let value = unescape(name, value.as_bytes())?;
+        match name {
+            _ if head.method == Method::GET => {
+                return Err(Answer::bad("/retained has no parameters: write a topic's ? as %3F"));
+            }
+            _ if topic.is_none() && !["qos", "retain"].contains(&name) => {
+                return Err(Answer::bad("a batch has only the parameters qos and retain"));
+            }
+            "reply" => reply = Some(reply_time(&value)?),
+            _ => message.set(name, value)?,
+        }
+    }
+    Ok(match topic {
+        None => Asked::Batch(message),
+        Some(topic) if head.method == Method::GET => Asked::Retained(topic),
+        Some(topic) => {
+            message.topic = topic;
+            Asked::Publish(message, reply)
+        }
+    })
+}
+
+fn reply_time(text: &str) -> Result<Duration, Answer> {
+    let time = text.parse::<jiff::SignedDuration>().ok().and_then(|it| Duration::try_from(it).ok());
+    time.filter(|time| !time.is_zero() && *time <= REPLY_MAX)
+        .ok_or_else(|| Answer::bad("reply must be a time of at most 60s, such as 5s or 500ms"))
+}
+
+/// A header that means nothing certain if it comes twice.
+pub(super) fn single<'a>(
+    headers: &'a HeaderMap,
+    name: &str,
+) -> Result<Option<&'a HeaderValue>, Answer> {
+    match headers.get_all(name).iter().nth(1) {
+        None => Ok(headers.get(name)),
+        Some(_) => Err(Answer::bad(format!("send only one {name} header"))),
+    }
+}
+
+pub(super) fn idempotency_key(headers: &HeaderMap) -> Result<Option<&[u8]>, Answer> {
+    match single(headers, "idempotency-key")? {
+        Some(key) if !(1..=KEY_BYTES_MAX).contains(&key.len()) => Err(Answer::bad(format!(
+            "an Idempotency-Key has 1 to {KEY_BYTES_MAX} bytes: use a UUID"
+        ))),
+        key => Ok(key.map(HeaderValue::as_bytes)),
+    }
+}
+
+/// The User Name and Password of CONNECT. A token is a password without a name.
+pub(super) fn credentials(headers: &HeaderMap) -> Result<Option<Credentials>, Answer> {
+    let token = proof(headers, "bearer")
+        .map(|token| Credentials { username: "".into(), password: Zeroizing::new(token.into()) });
+    match token.or_else(|| basic_credentials(headers)) {
+        None if headers.contains_key(AUTHORIZATION) => Err(Answer::new(
+            StatusCode::UNAUTHORIZED,
+            "Authorization must be Basic with USER:PASSWORD in UTF-8 and base64, or Bearer with a token",
+        )),
+        credentials => Ok(credentials),
+    }
+}
+
+/// Source: RFC 7617.
+pub(crate) fn basic_credentials(headers: &HeaderMap) -> Option<Credentials> {
+    let decoded = Zeroizing::new(STANDARD.decode(proof(headers, "basic")?).ok()?);
+    let (username, password) = std::str::from_utf8(&decoded).ok()?.split_once(':')?;
+    // The broker's own names of realms and sources hold NUL, as no MQTT client's does.
+    (!username.contains('\0')).then(|| Credentials {
+        username: username.into(),
+        password: Zeroizing::new(password.as_bytes().to_vec()),
+    })
+}
+
+fn proof<'a>(headers: &'a HeaderMap, scheme: &str) -> Option<&'a str> {
+    let (named, proof) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+    named.eq_ignore_ascii_case(scheme).then_some(proof.trim())
+}

@@ -1,0 +1,284 @@
+//! Carries out the request of a caller that has logged in.
+
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use axum::http::request::Parts;
+use axum::response::{IntoResponse, Response};
+use broker_config::ListenerMqtt;
+use broker_core::codec::DecodeLimits;
+use broker_core::durable_sessions::IdempotencyKey;
+use broker_core::engine::{Caller, Profile, RateLimit, Terms};
+use broker_core::types::{Millis, PacketId};
+use broker_policy::realm::name_of;
+use bytes::{Buf as _, Bytes};
+use http_body_util::BodyExt as _;
+use hyper::body::{Body as _, Incoming};
+use ring::digest::{Context, SHA256};
+use tokio::time::{Instant, timeout_at};
+
+use super::answer::{self, Answer};
+use super::link::Link;
+use super::message::{Message, check_topic};
+use super::pipe::Wanted;
+use super::request::{self, Asked};
+use super::serve::Connection;
+use super::shared::{Account, HttpShared, Room};
+
+const BATCH_BYTES_MAX: usize = 4 << 20;
+const BATCH_LINES_MAX: usize = 1_000;
+
+/// A batch lets the worker's other tasks run after it has parsed so much.
+const STEP_BYTES: usize = 64 << 10;
+
+/// A body up to this size counts as a part of its connection's memory.
+const SMALL_BODY_BYTES: usize = 16 << 10;
+
+/// A body gets a millisecond more for so many bytes, so a large one can come over a slow line.
+const BODY_BYTES_PER_MILLI: usize = 16;
+
+/// What holds for all messages of one request.
+struct Call<'a> {
+    shared: &'a HttpShared,
+    listener: &'a ListenerMqtt,
+    limits: DecodeLimits,
+    account: &'a Account,
+    quotas: Option<Box<RateLimit>>,
+    key: Option<&'a [u8]>,
+    now: Millis,
+}
+
+pub(super) async fn carry_out(
+    from: &Connection,
+    link: &mut Link,
+    head: &Parts,
+    body: Incoming,
+) -> Result<Response, Answer> {
+    let (shared, listener) = (&from.worker.shared, from.peer.listener.0);
+    let (mqtt, Caller { user, limit: quotas }) = (&shared.engine.mqtt, link.caller()?);
+    let address = from.peer.address.filter(|_| name_of(user.as_deref()).is_none());
+    let account = Account { listener, user, address: address.map(|it| it.ip()) };
+    let by_quota = quotas.as_ref().map_or(u32::MAX, |quotas| quotas.packet_bytes_max());
+    let limits = DecodeLimits {
+        packet_bytes_max: mqtt.packet_bytes_max.min(by_quota) as usize,
+        topic_levels_max: mqtt.topic_levels_max as usize,
+        as_mosquitto: mqtt.profile == Profile::Mosquitto,
+        ..DecodeLimits::default()
+    };
+    let asked = request::read(head);
+    let bytes_max = match asked {
+        Ok(Asked::Batch(_)) => BATCH_BYTES_MAX,
+        _ => limits.packet_bytes_max,
+    };
+    // The body of a bad request is read too, so that the connection can serve the next one.
+    let (body, _room) = read_body(from, &account, body, bytes_max).await?;
+    link.caller()?;
+    let call = Call {
+        shared: &shared.http,
+        listener: &shared.listeners[usize::from(listener)].mqtt,
+        limits,
+        account: &account,
+        quotas,
+        key: request::idempotency_key(&head.headers)?,
+        now: shared.clock.now(),
+    };
+    match asked? {
+        Asked::Publish(mut message, reply) => {
+            message.payload = body;
+            match reply {
+                None => Ok(call.publish(link, message).await.into_response()),
+                Some(within) => call.ask_device(link, message, within).await,
+            }
+        }
+        Asked::Batch(defaults) => call.publish_batch(link, &defaults, body).await,
+        Asked::Retained(topic) => {
+            call.subscribe(link, &topic, Wanted::Retained).await?;
+            let text = "this topic has no retained message that the user may receive";
+            link.retained().await?.ok_or_else(|| Answer::new(StatusCode::NOT_FOUND, text))
+        }
+    }
+}
+
+async fn read_body<'a>(
+    from: &'a Connection,
+    account: &'a Account,
+    mut body: Incoming,
+    bytes_max: usize,
+) -> Result<(Bytes, Option<Room<'a>>), Answer> {
+    let (mut bytes, mut room, due) = (Vec::new(), None, Instant::now() + from.patience());
+    let declared = body.size_hint().exact().map(|it| usize::try_from(it).unwrap_or(usize::MAX));
+    from.has_unread_body.set(true);
+    loop {
+        let length = declared.unwrap_or(bytes.len());
+        if length > bytes_max {
+            return Err(Answer::too_large("the body", bytes_max));
+        }
+        if room.is_none() && length > SMALL_BODY_BYTES {
+            room = Some(from.worker.shared.http.room(account, declared.unwrap_or(bytes_max))?);
+        }
+        let earned = Duration::from_millis((bytes.len() / BODY_BYTES_PER_MILLI) as u64);
+        match timeout_at((due + earned).min(Instant::now() + from.patience()), body.frame()).await {
+            Ok(Some(Ok(frame))) => bytes.extend_from_slice(&frame.into_data().unwrap_or_default()),
+            Ok(Some(Err(_))) => return Err(Answer::bad("the body is cut off or badly chunked")),
+            Ok(None) => break,
+            Err(_) => {
+                let text = "the body came too slowly: send all of it at once";
+                return Err(Answer::new(StatusCode::REQUEST_TIMEOUT, text));
+            }
+        }
+    }
+    from.has_unread_body.set(false);
+    Ok((bytes.into(), room))
+}
+
+impl Call<'_> {
+    async fn publish(&self, link: &Link, message: Message) -> Answer {
+        let prepared = self.prepare(message, 1, PacketId::MIN);
+        let mut answers = match prepared {
+            Ok(packet) => link.publish(vec![packet]).await,
+            Err(refusal) => vec![refusal],
+        };
+        self.shared.count_messages(&answers);
+        answers.swap_remove(0)
+    }
+
+    async fn publish_batch(
+        &self,
+        link: &Link,
+        defaults: &Message,
+        body: Bytes,
+    ) -> Result<Response, Answer> {
+        let text = body.strip_prefix("\u{FEFF}".as_bytes()).unwrap_or(&body).trim_ascii_end();
+        let lines = || (1..).zip(text.split(|byte| *byte == b'\n'));
+        if text.is_empty() {
+            let text =
+                r#"send lines such as {"topic": "a/b", "payload": "on"}, or use /topics/TOPIC"#;
+            return Err(Answer::bad(text));
+        }
+        if lines().nth(BATCH_LINES_MAX).is_some() {
+            let text = format!("a batch has at most {BATCH_LINES_MAX} lines: split it");
+            return Err(Answer::new(StatusCode::PAYLOAD_TOO_LARGE, text));
+        }
+        let (mut numbers, mut refusals, mut packets) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut id, mut parsed) = (PacketId::MIN, 0);
+        for (number, line) in lines().filter(|(_, line)| !line.trim_ascii().is_empty()) {
+            numbers.push(number);
+            match defaults.of_line(line).and_then(|message| self.prepare(message, number, id)) {
+                Ok(packet) => {
+                    packets.push(packet);
+                    refusals.push(None);
+                    id = id.next();
+                }
+                Err(refusal) => refusals.push(Some(refusal)),
+            }
+            parsed += line.len();
+            if parsed > STEP_BYTES {
+                parsed = 0;
+                tokio::task::yield_now().await;
+            }
+        }
+        drop(body);
+        let mut sent = link.publish(packets).await.into_iter();
+        let answers: Vec<_> =
+            refusals.into_iter().filter_map(|it| it.or_else(|| sent.next())).collect();
+        self.shared.count_messages(&answers);
+        Ok(answer::of_batch(&numbers, &answers))
+    }
+
+    /// Publishes a message with a Response Topic, and waits for the reply there.
+    async fn ask_device(
+        &self,
+        link: &mut Link,
+        mut message: Message,
+        within: Duration,
+    ) -> Result<Response, Answer> {
+        check_topic(&message.topic, self.limits.topic_levels_max)?;
+        // A repeat waits where the first request did.
+        let [high, low] = self.key_id(1).map_or_else(random, Ok)?;
+        let id = format!("{high:016x}{low:016x}");
+        let own_topic = || format!("replies/{}/{id}", message.topic);
+        let topic = message.response_topic.get_or_insert_with(own_topic).clone();
+        if topic == message.topic {
+            return Err(Answer::bad(
+                "the message would be its own reply: use another responseTopic",
+            ));
+        }
+        let data = message.correlation_data.get_or_insert(id.into_bytes()).clone();
+        self.subscribe(link, &topic, Wanted::Reply(data)).await?;
+        let published = self.publish(link, message).await;
+        if published.status != StatusCode::OK {
+            return Ok(published.into_response());
+        }
+        let why = match link.message(within).await {
+            Ok(Some(reply)) => return Ok(reply),
+            Ok(None) => format!(
+                "no reply came within {within:?}: the device must publish to {topic}, and this user \
+                 needs the right to receive from there"
+            ),
+            Err(end) => format!("the wait for its reply has ended: {}", end.message),
+        };
+        let message = format!("the message is published, but {why}").into();
+        Err(Answer { status: StatusCode::GATEWAY_TIMEOUT, message, ..published })
+    }
+
+    async fn subscribe(&self, link: &mut Link, topic: &str, wanted: Wanted) -> Result<(), Answer> {
+        check_topic(topic, self.limits.topic_levels_max)?;
+        if ["$share/", "$stream/"].iter().any(|prefix| topic.starts_with(prefix)) {
+            return Err(Answer::bad("groups and streams are read by MQTT: name a plain topic"));
+        }
+        link.subscribe(topic, wanted).await
+    }
+
+    /// The packet of the message on a line, if the limits and the quotas allow it.
+    fn prepare(
+        &self,
+        message: Message,
+        line: usize,
+        id: PacketId,
+    ) -> Result<(Vec<u8>, Terms), Answer> {
+        let payload_max = self.listener.payload_bytes_max as usize;
+        if payload_max != 0 && message.payload.len() > payload_max {
+            return Err(Answer::too_large("the payload", payload_max));
+        }
+        let packet = message.packet(id, &self.limits)?;
+        if let Some(quotas) = &self.quotas {
+            self.shared.charge(self.now, self.account, quotas, packet.len())?;
+        }
+        let mut terms = Terms { qos: message.qos, key: None };
+        if let Some(id) = self.key_id(line) {
+            // The Packet Identifier depends on the other lines, so it must not count.
+            let plain = message.packet(PacketId::MIN, &self.limits)?;
+            let mount_point = self.listener.mount_point.as_deref().unwrap_or_default();
+            let [message, _] = hash(&[mount_point.as_bytes(), &[message.qos.as_u8()], &plain]);
+            terms.key = Some(IdempotencyKey { user: hash(&[self.user()])[0], id, message });
+        }
+        Ok((packet, terms))
+    }
+
+    /// Each line has a key of its own, so a repeated batch publishes just what is missing.
+    fn key_id(&self, line: usize) -> Option<[u64; 2]> {
+        Some(hash(&[self.user(), self.key?, &(line as u64).to_be_bytes()]))
+    }
+
+    fn user(&self) -> &[u8] {
+        self.account.user.as_deref().unwrap_or_default().as_bytes()
+    }
+}
+
+/// 128 bits of SHA-256. They stand in the log, so all versions must agree on them.
+pub(super) fn hash(parts: &[&[u8]]) -> [u64; 2] {
+    let mut context = Context::new(&SHA256);
+    for part in parts {
+        context.update(&(part.len() as u64).to_be_bytes());
+        context.update(part);
+    }
+    let digest = context.finish();
+    let mut bytes = digest.as_ref();
+    [bytes.get_u64(), bytes.get_u64()]
+}
+
+fn random() -> Result<[u64; 2], Answer> {
+    let draw =
+        || crate::worker::seed().map_err(|_| Answer::unavailable("no random bytes: try again"));
+    Ok([draw()?, draw()?])
+}

@@ -1,0 +1,149 @@
+//! What the HTTP connections of all workers share: users' quotas, the memory for bodies, and counters.
+
+use std::collections::{BTreeMap, HashMap};
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex};
+
+use axum::http::StatusCode;
+use broker_core::engine::RateLimit;
+use broker_core::types::Millis;
+
+use super::answer::Answer;
+use broker_process::sync::lock;
+
+/// The bytes of all large bodies. A user gets more while it holds less than is free.
+const BODY_BYTES_MAX: usize = 64 << 20;
+
+/// The fewest meters at which those at rest are removed.
+const METERS_MIN: usize = 1_024;
+
+/// Whose quota a request uses: a user's on one listener. Anonymous callers go by their address.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(super) struct Account {
+    pub(super) listener: u8,
+    pub(super) user: Option<Arc<str>>,
+    pub(super) address: Option<IpAddr>,
+}
+
+/// What the HTTP connections of all workers share.
+#[derive(Debug, Default)]
+pub struct HttpShared {
+    meters: Mutex<Meters>,
+    bodies: Mutex<Bodies>,
+    requests: Mutex<BTreeMap<StatusCode, u64>>,
+    messages: Mutex<BTreeMap<&'static str, u64>>,
+}
+
+/// A meter comes to rest within half a minute, which bounds their number.
+#[derive(Debug, Default)]
+struct Meters {
+    by_account: HashMap<Account, RateLimit>,
+    left_by_sweep: usize,
+}
+
+#[derive(Debug, Default)]
+struct Bodies {
+    by_account: HashMap<Account, usize>,
+    bytes: usize,
+}
+
+/// Memory for a body, until it is dropped.
+pub(super) struct Room<'a> {
+    shared: &'a HttpShared,
+    account: &'a Account,
+    bytes: usize,
+}
+
+impl HttpShared {
+    /// Counts a message of this size against the account's quotas, unless they are used up.
+    pub(super) fn charge(
+        &self,
+        now: Millis,
+        account: &Account,
+        quotas: &RateLimit,
+        bytes: usize,
+    ) -> Result<(), Answer> {
+        let mut meters = lock(&self.meters);
+        if meters.by_account.len() >= METERS_MIN.max(2 * meters.left_by_sweep) {
+            meters.by_account.retain(|_, meter| !meter.is_at_rest(now));
+            meters.left_by_sweep = meters.by_account.len();
+        }
+        let meter = meters.by_account.entry(account.clone()).or_insert_with(|| quotas.clone());
+        meter.try_charge(now, quotas, bytes).map_err(|free_at| {
+            let text = "the user's quota of messages or bytes a second is used up: slow down";
+            let retry_after = Some(free_at.since(now).div_ceil(1_000));
+            Answer { retry_after, ..Answer::new(StatusCode::TOO_MANY_REQUESTS, text) }
+        })
+    }
+
+    /// Memory for a body of at most so many bytes.
+    pub(super) fn room<'a>(
+        &'a self,
+        account: &'a Account,
+        bytes: usize,
+    ) -> Result<Room<'a>, Answer> {
+        let mut bodies = lock(&self.bodies);
+        if bodies.by_account.get(account).unwrap_or(&0) + bodies.bytes >= BODY_BYTES_MAX {
+            return Err(Answer::unavailable("too many large requests are under way: try again"));
+        }
+        bodies.bytes += bytes;
+        *bodies.by_account.entry(account.clone()).or_default() += bytes;
+        Ok(Room { shared: self, account, bytes })
+    }
+
+    pub(super) fn count_request(&self, status: StatusCode) {
+        *lock(&self.requests).entry(status).or_default() += 1;
+    }
+
+    pub(super) fn count_messages(&self, answers: &[Answer]) {
+        let mut counts = lock(&self.messages);
+        for answer in answers {
+            let result = match answer.status.is_success() {
+                true if answer.is_repeated => "repeated",
+                true => "published",
+                false => "refused",
+            };
+            *counts.entry(result).or_default() += 1;
+        }
+    }
+
+    /// The answered requests, by status.
+    pub(crate) fn requests(&self) -> BTreeMap<StatusCode, u64> {
+        lock(&self.requests).clone()
+    }
+
+    /// Their messages, by result.
+    pub(crate) fn messages(&self) -> Vec<(&'static str, u64)> {
+        lock(&self.messages).clone().into_iter().collect()
+    }
+}
+
+impl Drop for Room<'_> {
+    fn drop(&mut self) {
+        let mut bodies = lock(&self.shared.bodies);
+        bodies.bytes -= self.bytes;
+        if let Some((account, held)) = bodies.by_account.remove_entry(self.account)
+            && held > self.bytes
+        {
+            bodies.by_account.insert(account, held - self.bytes);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_user_gets_half_of_the_memory_for_bodies_and_gives_it_back() {
+        let shared = HttpShared::default();
+        let [greedy, other] =
+            ["a", "b"].map(|user| Account { listener: 0, user: Some(user.into()), address: None });
+        let held: Vec<_> = (0..100).filter_map(|_| shared.room(&greedy, 1 << 20).ok()).collect();
+        assert_eq!(held.len(), 32);
+        assert!(shared.room(&other, 1 << 20).is_ok());
+        drop(held);
+        let bodies = lock(&shared.bodies);
+        assert_eq!((bodies.bytes, bodies.by_account.len()), (0, 0));
+    }
+}

@@ -1,0 +1,111 @@
+//! Logins and rights are those of MQTT.
+
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use broker_admin_api::{BanChanged, path};
+use broker_config::{JwtSource, RawConfig, RawSource};
+use broker_policy::{Acl, AclType, ClientIdPattern, Policy, Record, Role};
+use broker_revocation::{Reason, Revocation, RevokeRequest, Revoked};
+use operator_pki::LeafRequest;
+use serde_json::json;
+use test_kit::certificates::der;
+use test_servers::hs256;
+
+use super::{Curl, Raw, brokers, check};
+use crate::console::ask;
+use crate::support::client::Client;
+use crate::support::node::policy;
+
+/// Each user has the topics below its name and its client identifier, which must be its name.
+fn own_topics(users: &[&str]) -> Policy {
+    let acls = ["%u/#", "by-id/%c"].map(|topic| {
+        AclType::ALL.map(|acl_type| Acl { acl_type, topic: topic.into(), priority: 0, allow: true })
+    });
+    let all = policy(users);
+    let records = all.records().records().map(|record| match (**record).clone() {
+        Record::Client(mut client) => {
+            client.client_ids = vec![ClientIdPattern::parse(&client.username)];
+            Record::Client(client)
+        }
+        Record::Role(role) => Record::Role(Role { acls: acls.concat(), ..role }),
+        other => other,
+    });
+    Policy::from_records(records).unwrap()
+}
+
+fn basic(login: &str) -> String {
+    format!("authorization: Basic {}\r\n", STANDARD.encode(login))
+}
+
+#[test]
+fn each_request_on_a_proxys_connection_has_the_rights_and_keys_of_its_own_login() {
+    let Some(brokers) = brokers(1, |_| {}) else { return };
+    let (broker, both) = (&brokers[0], own_topics(&["pump", "fan"]));
+    broker.change_policy(&policy(&["pump"]), &both);
+    let mut device = broker.plain("pump");
+    device.subscribe("pump/a", 0);
+    let address = broker.process.listener("http");
+    let (mut proxy, pump, fan) = (Raw::to(address), basic("pump:secret"), basic("fan:secret"));
+    let logins = broker.metric(r#"authentications_total{outcome="verified"}"#);
+    check(&proxy.ask("POST /topics/pump/a", &format!("{pump}idempotency-key: k\r\n")), 200, "");
+    check(&proxy.ask("POST /topics/by-id/pump", &pump), 403, "not allowed to publish");
+    check(&proxy.ask("POST /topics/pump/a?reply=1s", &pump), 403, "subscribe to replies/pump/a/");
+    assert_eq!(broker.metric(r#"authentications_total{outcome="verified"}"#), logins + 1);
+    check(&proxy.ask("POST /topics/pump/a", &fan), 403, "");
+    check(&proxy.ask("GET /retained/pump/a", &fan), 403, "not allowed to subscribe");
+    let keyed = format!("{fan}idempotency-key: k\r\n");
+    check(&proxy.ask("POST /topics/pump/a", &keyed), 403, "");
+    check(&proxy.ask("POST /topics/fan/a", &keyed), 202, "");
+    check(&proxy.ask("POST /topics/fan/a", ""), 401, "www-authenticate: Basic");
+    proxy.until_closed();
+    check(&Raw::to(address).ask("POST /topics/fan/a", &basic("fan:guess")), 401, "wrong");
+    assert_eq!((&*device.message().0, device.message_before_ping()), ("pump/a", None));
+    let mut impostor = Client::plain(broker.process.listener("plain"));
+    assert_eq!(impostor.connect("#http", Some("pump"), b"secret"), 0x85);
+
+    let [deleted, drained] = [&fan, &pump].map(|login| {
+        let mut kept = Raw::to(address);
+        check(&kept.ask("POST /topics/other", login), 403, "");
+        kept
+    });
+    broker.change_policy(&both, &own_topics(&["pump"]));
+    deleted.until_closed();
+    assert_eq!(broker.call("POST", path::DRAIN, r#"{"enabled": true}"#).0, 200);
+    drained.until_closed();
+}
+
+#[test]
+fn certificates_and_tokens_log_in_and_revocations_and_bans_hold() {
+    const SECRET: &str = "a shared secret of more than 32 bytes";
+    let change = |raw: &mut RawConfig| {
+        let jwt = Some(JwtSource { secret: Some(SECRET.into()), ..JwtSource::default() });
+        raw.authentication = vec![RawSource { name: "staff".into(), jwt, ..RawSource::default() }];
+        raw.listeners[2].proxy_protocol = true;
+    };
+    let Some(brokers) = brokers(1, change) else { return };
+    let (broker, pki) = (&brokers[0], &brokers[0].pki);
+    let leaf = pki.write_leaf("pump", &LeafRequest::client("pump", Duration::from_hours(1)));
+    let device = Curl::secure(broker).with("--cert", pki.path("pump.crt").display());
+    let device = device.with("--key", pki.path("pump.key").display());
+    check(&device.post("/topics/a", "x"), 202, "");
+    let until = jiff::Timestamp::now().as_second() + 3_600;
+    // The token's user has no rights, and doesn't get those of the certificate.
+    for (secret, status, text) in [(SECRET, 403, "not allowed to publish"), ("guess", 401, "")] {
+        let token = hs256(secret, &json!({"sub": "ann", "exp": until}));
+        check(&device.with("--oauth2-bearer", token).post("/topics/a", "x"), status, text);
+    }
+    let entry = Revocation::of_certificate(&der(&leaf.pair.certificate), Reason::KeyCompromise);
+    let revoke = RevokeRequest { certificates: vec![entry.unwrap()], no_wait: false };
+    ask::<Revoked>(broker, path::REVOCATIONS, &json!(revoke));
+    check(&device.post("/topics/a", "x"), 403, "not allowed to connect");
+
+    let ban = json!({"kind": "address", "value": "127.0.0.9", "until": until, "reason": "noisy"});
+    ask::<BanChanged>(broker, path::BANS, &ban);
+    for (client, status, text) in [("127.0.0.8", 202, ""), ("127.0.0.9", 403, "banned")] {
+        let request = format!("PROXY TCP4 {client} 127.0.0.1 1 2\r\nPOST /topics/a");
+        let mut proxy = Raw::to(broker.process.listener("http"));
+        check(&proxy.ask(&request, &basic("pump:secret")), status, text);
+    }
+}
