@@ -17,14 +17,14 @@ enum Fate {
 
 /// One publisher's messages of one topic and QoS.
 #[derive(Debug, Default)]
-struct Stream {
+struct Flow {
     qos: u8,
     fates: Vec<Fate>,
     /// The first message that was sent when all faults were over, once they are.
     ready_from: Option<usize>,
 }
 
-impl Stream {
+impl Flow {
     /// Whether it has been served since all faults are over: an answer alone may be a refusal.
     fn is_served(&self) -> bool {
         self.ready_from.is_none_or(|from| self.fates[from..].contains(&Fate::Acknowledged))
@@ -35,15 +35,15 @@ impl Stream {
 #[derive(Debug, Default)]
 struct Receiver {
     is_ordered: bool,
-    /// How often each message has come, by stream.
+    /// How often each message has come, by flow.
     received: BTreeMap<u32, Vec<u8>>,
-    /// The first message that it is owed, by stream.
+    /// The first message that it is owed, by flow.
     owed_from: BTreeMap<u32, u64>,
 }
 
 impl Receiver {
-    fn times(&self, stream: u32, number: u64) -> u8 {
-        let received = self.received.get(&stream);
+    fn times(&self, flow: u32, number: u64) -> u8 {
+        let received = self.received.get(&flow);
         received.and_then(|times| times.get(number as usize)).copied().unwrap_or(0)
     }
 }
@@ -70,15 +70,15 @@ pub(super) struct Counts {
 /// Looks at one event after the other.
 #[derive(Debug, Default)]
 pub(super) struct Checker {
-    streams: BTreeMap<u32, Stream>,
+    flows: BTreeMap<u32, Flow>,
     receivers: BTreeMap<String, Receiver>,
     /// The receiver that a client stands for.
     receiver_of: BTreeMap<String, String>,
-    /// The last message that came for the first time, by client and stream.
+    /// The last message that came for the first time, by client and flow.
     last: BTreeMap<(String, u32), u64>,
     /// Clients that were let in before, so have a session.
     known: BTreeSet<String>,
-    /// The stream and number of the message that each `${id}` stands for.
+    /// The flow and number of the message that each `${id}` stands for.
     message_of: BTreeMap<u64, (u32, u64)>,
     /// The `${id}` of each QoS 2 message.
     id_of: BTreeMap<(u32, u64), u64>,
@@ -112,32 +112,32 @@ impl Checker {
                 self.subscribe(client, group.as_ref().unwrap_or(client), group.is_none());
             }
             Event::Integrated { route, is_ordered } => self.subscribe(route, route, *is_ordered),
-            Event::Arrived { route, stream, number, id } => {
+            Event::Arrived { route, flow, number, id } => {
                 self.counts.arrived += 1;
-                let is_repeated = self.count(route, *stream, *number)?;
+                let is_repeated = self.count(route, *flow, *number)?;
                 self.counts.arrived_again += u64::from(is_repeated);
-                return id.map_or(Ok(()), |id| self.identify(id, *stream, *number));
+                return id.map_or(Ok(()), |id| self.identify(id, *flow, *number));
             }
-            Event::Sent { stream, number, qos, .. } => self.send(*stream, *number, *qos),
-            Event::Acknowledged { stream, number, .. } => {
+            Event::Sent { flow, number, qos, .. } => self.send(*flow, *number, *qos),
+            Event::Acknowledged { flow, number, .. } => {
                 let silence = at - self.acknowledged_at.replace(at).unwrap_or(at);
                 // How long it takes when all is over is the checker's bound, not a silence.
                 if !self.is_healed {
                     self.counts.longest_silence = self.counts.longest_silence.max(silence);
                 }
                 self.counts.acknowledged += 1;
-                self.answer(*stream, *number, Fate::Acknowledged);
+                self.answer(*flow, *number, Fate::Acknowledged);
             }
-            Event::Refused { stream, number, .. } => {
+            Event::Refused { flow, number, .. } => {
                 self.counts.refused += 1;
-                self.answer(*stream, *number, Fate::Refused);
+                self.answer(*flow, *number, Fate::Refused);
             }
-            Event::Received { client, stream, number, .. } => {
-                return self.receive(client, *stream, *number);
+            Event::Received { client, flow, number, .. } => {
+                return self.receive(client, *flow, *number);
             }
             Event::Ready => {
-                for stream in self.streams.values_mut() {
-                    stream.ready_from = Some(stream.fates.len());
+                for flow in self.flows.values_mut() {
+                    flow.ready_from = Some(flow.fates.len());
                 }
             }
             Event::Healed => self.is_healed = true,
@@ -154,7 +154,7 @@ impl Checker {
 
     fn subscribe(&mut self, client: &str, name: &str, is_ordered: bool) {
         self.receiver_of.insert(client.to_owned(), name.to_owned());
-        let sent = || self.streams.iter().map(|(id, stream)| (*id, stream.fates.len() as u64));
+        let sent = || self.flows.iter().map(|(id, flow)| (*id, flow.fates.len() as u64));
         self.receivers.entry(name.to_owned()).or_insert_with(|| Receiver {
             is_ordered,
             received: BTreeMap::new(),
@@ -162,43 +162,43 @@ impl Checker {
         });
     }
 
-    fn send(&mut self, stream: u32, number: u64, qos: u8) {
-        let stream = self.streams.entry(stream).or_default();
-        stream.qos = qos;
-        if number as usize >= stream.fates.len() {
+    fn send(&mut self, flow: u32, number: u64, qos: u8) {
+        let flow = self.flows.entry(flow).or_default();
+        flow.qos = qos;
+        if number as usize >= flow.fates.len() {
             self.counts.sent += 1;
-            stream.fates.resize(number as usize + 1, Fate::Open);
+            flow.fates.resize(number as usize + 1, Fate::Open);
         }
     }
 
-    fn answer(&mut self, stream: u32, number: u64, fate: Fate) {
-        let fates = self.streams.get_mut(&stream).map(|stream| &mut stream.fates);
+    fn answer(&mut self, flow: u32, number: u64, fate: Fate) {
+        let fates = self.flows.get_mut(&flow).map(|flow| &mut flow.fates);
         if let Some(known) = fates.and_then(|fates| fates.get_mut(number as usize)) {
             *known = fate;
         }
     }
 
-    fn receive(&mut self, client: &str, stream: u32, number: u64) -> Result<(), String> {
+    fn receive(&mut self, client: &str, flow: u32, number: u64) -> Result<(), String> {
         self.counts.received += 1;
-        if self.count(client, stream, number)? {
+        if self.count(client, flow, number)? {
             self.counts.repeated += 1;
-            if self.is_qos2(stream) {
+            if self.is_qos2(flow) {
                 return Err(format!(
                     "qos2_once: {client} has received {} again",
-                    name(stream, number)
+                    name(flow, number)
                 ));
             }
         }
         Ok(())
     }
 
-    fn is_qos2(&self, stream: u32) -> bool {
-        self.streams.get(&stream).is_some_and(|stream| stream.qos == 2)
+    fn is_qos2(&self, flow: u32) -> bool {
+        self.flows.get(&flow).is_some_and(|flow| flow.qos == 2)
     }
 
     /// A unique key on `${id}` must drop the repetitions of a rule, and nothing else.
-    fn identify(&mut self, id: u64, stream: u32, number: u64) -> Result<(), String> {
-        let (key, message) = ((stream, number), name(stream, number));
+    fn identify(&mut self, id: u64, flow: u32, number: u64) -> Result<(), String> {
+        let (key, message) = ((flow, number), name(flow, number));
         if let Some(other) = self.message_of.insert(id, key).filter(|other| *other != key) {
             return Err(format!(
                 "one_id: {message} and {} share the id {id}",
@@ -206,7 +206,7 @@ impl Checker {
             ));
         }
         // A publisher that repeats QoS 1 makes a new message.
-        if self.is_qos2(stream)
+        if self.is_qos2(flow)
             && let Some(other) = self.id_of.insert(key, id).filter(|other| *other != id)
         {
             return Err(format!("one_id: {message} has the ids {other} and {id}"));
@@ -215,16 +215,16 @@ impl Checker {
     }
 
     /// Notes a message at its receiver, and tells whether it came before.
-    fn count(&mut self, client: &str, stream: u32, number: u64) -> Result<bool, String> {
-        let message = name(stream, number);
-        if self.streams.get(&stream).is_none_or(|of| number >= of.fates.len() as u64) {
+    fn count(&mut self, client: &str, flow: u32, number: u64) -> Result<bool, String> {
+        let message = name(flow, number);
+        if self.flows.get(&flow).is_none_or(|of| number >= of.fates.len() as u64) {
             return Err(format!("sent_is_received: {client} has received {message}, never sent"));
         }
         let receiver = self.receiver_of.get(client).and_then(|name| self.receivers.get_mut(name));
         let Some(receiver) = receiver else {
             return Err(format!("sent_is_received: {client}, which did not subscribe: {message}"));
         };
-        let times = receiver.received.entry(stream).or_default();
+        let times = receiver.received.entry(flow).or_default();
         if times.len() <= number as usize {
             times.resize(number as usize + 1, 0);
         }
@@ -233,9 +233,9 @@ impl Checker {
         if *times > 1 || !receiver.is_ordered {
             return Ok(*times > 1);
         }
-        match self.last.insert((client.to_owned(), stream), number) {
+        match self.last.insert((client.to_owned(), flow), number) {
             Some(last) if last > number => {
-                Err(format!("order: {client} has received {message} after {}", name(stream, last)))
+                Err(format!("order: {client} has received {message} after {}", name(flow, last)))
             }
             _ => Ok(false),
         }
@@ -246,19 +246,19 @@ impl Checker {
         self.unanswered().count() + self.undelivered().count()
     }
 
-    /// Streams of which nothing was acknowledged that was sent when all faults were over.
+    /// Flows of which nothing was acknowledged that was sent when all faults were over.
     pub(super) fn unserved(&self) -> impl Iterator<Item = u32> {
-        self.streams.iter().filter(|(_, stream)| !stream.is_served()).map(|(id, _)| *id)
+        self.flows.iter().filter(|(_, flow)| !flow.is_served()).map(|(id, _)| *id)
     }
 
     fn unanswered(&self) -> impl Iterator<Item = (u32, u64)> {
-        self.of_fate(Fate::Open).map(|(stream, number, _)| (stream, number))
+        self.of_fate(Fate::Open).map(|(flow, number, _)| (flow, number))
     }
 
     fn of_fate(&self, wanted: Fate) -> impl Iterator<Item = (u32, u64, u8)> {
-        self.streams.iter().flat_map(move |(id, stream)| {
-            let fates = (0..).zip(&stream.fates).filter(move |(_, fate)| **fate == wanted);
-            fates.map(|(number, _)| (*id, number, stream.qos))
+        self.flows.iter().flat_map(move |(id, flow)| {
+            let fates = (0..).zip(&flow.fates).filter(move |(_, fate)| **fate == wanted);
+            fates.map(|(number, _)| (*id, number, flow.qos))
         })
     }
 
@@ -266,40 +266,40 @@ impl Checker {
     fn undelivered(&self) -> impl Iterator<Item = (&str, u32, u64, u8)> {
         self.receivers.iter().flat_map(move |(name, receiver)| {
             let acknowledged = self.of_fate(Fate::Acknowledged);
-            acknowledged.filter_map(move |(stream, number, qos)| {
-                let is_owed = receiver.owed_from.get(&stream).is_none_or(|from| number >= *from);
-                let is_missing = is_owed && receiver.times(stream, number) == 0;
-                is_missing.then_some((name.as_str(), stream, number, qos))
+            acknowledged.filter_map(move |(flow, number, qos)| {
+                let is_owed = receiver.owed_from.get(&flow).is_none_or(|from| number >= *from);
+                let is_missing = is_owed && receiver.times(flow, number) == 0;
+                is_missing.then_some((name.as_str(), flow, number, qos))
             })
         })
     }
 
     fn end(&self) -> Result<(), String> {
         let lost: Vec<_> = self.undelivered().collect();
-        if let Some((receiver, stream, number, qos)) = lost.first() {
+        if let Some((receiver, flow, number, qos)) = lost.first() {
             let rule = if *qos == 2 { "qos2_once" } else { "acknowledged_is_delivered" };
             return Err(format!(
                 "{rule}: {} was acknowledged and has not reached {receiver} ({} such deliveries)",
-                name(*stream, *number),
+                name(*flow, *number),
                 lost.len()
             ));
         }
-        if let Some((stream, number)) = self.unanswered().next() {
+        if let Some((flow, number)) = self.unanswered().next() {
             return Err(format!(
                 "liveness: {} has no answer though all faults are over ({} such messages)",
-                name(stream, number),
+                name(flow, number),
                 self.unanswered().count()
             ));
         }
         match self.unserved().next() {
-            Some(stream) => Err(format!(
-                "liveness: nothing of stream {stream} is acknowledged though all faults are over"
+            Some(flow) => Err(format!(
+                "liveness: nothing of flow {flow} is acknowledged though all faults are over"
             )),
             None => Ok(()),
         }
     }
 }
 
-fn name(stream: u32, number: u64) -> String {
-    format!("message {number} of stream {stream}")
+fn name(flow: u32, number: u64) -> String {
+    format!("message {number} of flow {flow}")
 }

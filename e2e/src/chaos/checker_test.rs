@@ -9,20 +9,20 @@ fn subscribed(client: &str, group: Option<&str>) -> Event {
     Event::Subscribed { client: client.into(), group: group.map(str::to_owned) }
 }
 
-const fn sent(stream: u32, number: u64, qos: u8) -> Event {
-    Event::Sent { stream, number, qos, node: 0 }
+const fn sent(flow: u32, number: u64, qos: u8) -> Event {
+    Event::Sent { flow, number, qos, node: 0 }
 }
 
-const fn acknowledged(stream: u32, number: u64) -> Event {
-    Event::Acknowledged { stream, number, node: 0 }
+const fn acknowledged(flow: u32, number: u64) -> Event {
+    Event::Acknowledged { flow, number, node: 0 }
 }
 
-const fn refused(stream: u32, number: u64) -> Event {
-    Event::Refused { stream, number, code: 0x83 }
+const fn refused(flow: u32, number: u64) -> Event {
+    Event::Refused { flow, number, code: 0x83 }
 }
 
-fn received(client: &str, stream: u32, number: u64) -> Event {
-    Event::Received { client: client.into(), stream, number, marks: Vec::new() }
+fn received(client: &str, flow: u32, number: u64) -> Event {
+    Event::Received { client: client.into(), flow, number, marks: Vec::new() }
 }
 
 fn alive(client: &str, connection: u64, seconds: u64) -> Event {
@@ -41,7 +41,7 @@ fn rule(events: &[Event]) -> String {
     violation.split(':').next().unwrap_or_default().to_owned()
 }
 
-/// A stream of QoS 1 and one of QoS 2, both complete at a durable session and at a group.
+/// A flow of QoS 1 and one of QoS 2, both complete at a durable session and at a group.
 fn sound() -> Vec<Event> {
     vec![
         subscribed("s", None),
@@ -138,7 +138,7 @@ fn what_nobody_sent_or_nobody_subscribed_to_is_found() {
 }
 
 #[test]
-fn a_stream_of_which_nothing_is_acknowledged_when_all_faults_are_over_is_found() {
+fn a_flow_of_which_nothing_is_acknowledged_when_all_faults_are_over_is_found() {
     let before = [subscribed("s", None), sent(0, 0, 1), acknowledged(0, 0), received("s", 0, 0)];
     let after = |answers: &[Event]| {
         let all = [&before[..], &[Event::Ready], answers, &[Event::Healed, Event::Ended]].concat();
@@ -186,7 +186,7 @@ fn a_rule_may_repeat_a_message_but_keeps_it_and_its_id_and_the_promised_order() 
         events.extend((0..2).flat_map(|number| [sent(0, number, qos), acknowledged(0, number)]));
         events.extend(arrivals.iter().map(|&(number, id)| Event::Arrived {
             route: "r".into(),
-            stream: 0,
+            flow: 0,
             number,
             id: Some(id),
         }));

@@ -15,7 +15,7 @@ pub(super) struct Fencing {
     alone: BTreeMap<usize, u64>,
     /// Where a client's connection leads.
     nodes: BTreeMap<(String, u64), usize>,
-    /// Stream, number and broker of messages that were first sent to one that must be fenced.
+    /// Flow, number and broker of messages that were first sent to one that must be fenced.
     late: BTreeSet<(u32, u64, usize)>,
     /// How often a broker was alone for so long that it had to be fenced.
     pub(super) fenced: u64,
@@ -46,13 +46,13 @@ impl Fencing {
                 };
                 return self.must_not(*node, *pinged_at, || format!("has not sent {client} away"));
             }
-            Event::Sent { stream, number, node, .. } if self.alone_for(*node, at).is_some() => {
-                self.late.insert((*stream, *number, *node));
+            Event::Sent { flow, number, node, .. } if self.alone_for(*node, at).is_some() => {
+                self.late.insert((*flow, *number, *node));
             }
-            Event::Acknowledged { stream, number, node }
-                if self.late.remove(&(*stream, *number, *node)) =>
+            Event::Acknowledged { flow, number, node }
+                if self.late.remove(&(*flow, *number, *node)) =>
             {
-                let what = || format!("acknowledges message {number} of stream {stream}");
+                let what = || format!("acknowledges message {number} of flow {flow}");
                 return self.must_not(*node, at, what);
             }
             _ => {}

@@ -22,11 +22,11 @@ fn alive(connection: u64, seconds: u64) -> Event {
 }
 
 const fn sent(number: u64, node: usize) -> Event {
-    Event::Sent { stream: 0, number, qos: 2, node }
+    Event::Sent { flow: 0, number, qos: 2, node }
 }
 
 const fn acknowledged(number: u64, node: usize) -> Event {
-    Event::Acknowledged { stream: 0, number, node }
+    Event::Acknowledged { flow: 0, number, node }
 }
 
 /// Whether this rule is broken first, by events at their seconds.

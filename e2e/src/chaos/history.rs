@@ -26,16 +26,33 @@ pub(super) enum Event {
     },
     /// SUBACK: a durable session gets all that is sent from now on, alone or as a member of a group.
     Subscribed { client: String, group: Option<String> },
-    /// A PUBLISH is about to be written for the first time, to this broker. A stream is one publisher's messages of one topic and QoS.
-    Sent { stream: u32, number: u64, qos: u8, node: usize },
+    /// A PUBLISH is about to be written for the first time, to this broker. A flow is one publisher's messages of one topic and QoS.
+    Sent {
+        #[serde(alias = "stream")]
+        flow: u32,
+        number: u64,
+        qos: u8,
+        node: usize,
+    },
     /// PUBACK or PUBREC of this broker that says yes.
-    Acknowledged { stream: u32, number: u64, node: usize },
+    Acknowledged {
+        #[serde(alias = "stream")]
+        flow: u32,
+        number: u64,
+        node: usize,
+    },
     /// PUBACK or PUBREC that says no; the message may arrive or not.
-    Refused { stream: u32, number: u64, code: u8 },
+    Refused {
+        #[serde(alias = "stream")]
+        flow: u32,
+        number: u64,
+        code: u8,
+    },
     /// A PUBLISH has come, which is no repetition that the client's session knows of.
     Received {
         client: String,
-        stream: u32,
+        #[serde(alias = "stream")]
+        flow: u32,
         number: u64,
         /// Its User Properties: the hooks that it has passed, each with its module's version.
         #[serde(default)]
@@ -46,7 +63,13 @@ pub(super) enum Event {
     /// A rule or a bridge is in force. Its target gets all that is sent from now on.
     Integrated { route: String, is_ordered: bool },
     /// A message has reached the target of a rule, with its `${id}`, or the far side of a bridge.
-    Arrived { route: String, stream: u32, number: u64, id: Option<u64> },
+    Arrived {
+        route: String,
+        #[serde(alias = "stream")]
+        flow: u32,
+        number: u64,
+        id: Option<u64>,
+    },
     /// PINGRESP has come to a PINGREQ that was written at `pinged_at`, in microseconds from the start.
     Alive { client: String, connection: u64, pinged_at: u64 },
     /// A fault is about to begin that these brokers suffer from.

@@ -86,12 +86,7 @@ fn note(request: &Request, history: &History) -> Result<()> {
         let stamp = Stamp::read(&BASE64_STANDARD.decode(data)?).context("a short payload")?;
         // The far broker gives each copy an id of its own.
         let id = (route != BRIDGE).then_some(id);
-        history.record(Event::Arrived {
-            route,
-            stream: stamp.publisher,
-            number: stamp.sequence,
-            id,
-        });
+        history.record(Event::Arrived { route, flow: stamp.publisher, number: stamp.sequence, id });
     }
     Ok(())
 }

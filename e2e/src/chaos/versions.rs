@@ -23,12 +23,12 @@ impl Versions {
     pub(super) fn observe(&mut self, event: &Event) -> Result<(), String> {
         match (event, self.newest) {
             (Event::Swapping { version }, _) => self.newest = Some(*version),
-            (Event::Received { client, stream, number, marks }, Some(newest)) => {
+            (Event::Received { client, flow, number, marks }, Some(newest)) => {
                 let (hooks, versions) =
                     (marks.iter().map(|it| &*it.0), marks.iter().map(|it| it.1));
                 if !hooks.eq(HOOKS) || versions.clone().any(|version| version > newest) {
                     return Err(format!(
-                        "one_version: {client} has received message {number} of stream {stream} \
+                        "one_version: {client} has received message {number} of flow {flow} \
                          with the marks {marks:?}, and the newest version is {newest}"
                     ));
                 }
@@ -59,9 +59,9 @@ mod tests {
         let events = [
             Event::Swapping { version: 1 },
             Event::Subscribed { client: "s".into(), group: None },
-            Event::Sent { stream: 0, number: 0, qos: 1, node: 0 },
-            Event::Acknowledged { stream: 0, number: 0, node: 0 },
-            Event::Received { client: "s".into(), stream: 0, number: 0, marks },
+            Event::Sent { flow: 0, number: 0, qos: 1, node: 0 },
+            Event::Acknowledged { flow: 0, number: 0, node: 0 },
+            Event::Received { client: "s".into(), flow: 0, number: 0, marks },
             Event::Ended,
         ];
         let mut checker = Checker::default();

@@ -18,7 +18,7 @@ use super::history::{Event, History};
 use super::random::Random;
 use link::Link;
 
-/// Publishers; each has a stream of QoS 1 and one of QoS 2.
+/// Publishers; each has a flow of QoS 1 and one of QoS 2.
 const PUBLISHERS: u32 = 3;
 /// Durable sessions that get everything.
 const SUBSCRIBERS: u32 = 2;
@@ -28,7 +28,7 @@ const MEMBERS: u32 = 3;
 const WANDERERS: u32 = 2;
 /// The shared subscription's name.
 const GROUP: &str = "crew";
-/// What everybody subscribes to; the rest of a topic is its stream.
+/// What everybody subscribes to; the rest of a topic is its flow.
 pub(super) const TOPICS: &str = "chaos/#";
 /// Pause before a broker that can't be reached is tried again.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);

@@ -12,52 +12,52 @@ use super::{Identity, Shared};
 use crate::chaos::history::Event;
 use crate::chaos::random::Random;
 
-/// Messages of one stream on their way at most.
+/// Messages of one flow on their way at most.
 const WINDOW: usize = 20;
-/// Between two messages of one stream.
+/// Between two messages of one flow.
 const PACE: Duration = Duration::from_millis(20);
 /// How long a client waits for packets before it looks at the clock.
 const TURN: Duration = Duration::from_millis(5);
 /// Bytes of a payload.
 const PAYLOAD_BYTES: usize = 128;
 
-/// A message. Its stream has one topic and one QoS.
+/// A message. Its flow has one topic and one QoS.
 #[derive(Clone, Copy)]
 struct Numbered {
-    stream: u32,
+    flow: u32,
     qos: QoS,
     number: u64,
 }
 
 impl Numbered {
     fn append(self, packet_id: PacketId, dup: bool, out: &mut Vec<u8>) -> Result<()> {
-        let (topic, mut payload) = (format!("chaos/{}", self.stream), [b'x'; PAYLOAD_BYTES]);
-        Stamp { sent_nanos: 0, sequence: self.number, publisher: self.stream }.write(&mut payload);
+        let (topic, mut payload) = (format!("chaos/{}", self.flow), [b'x'; PAYLOAD_BYTES]);
+        Stamp { sent_nanos: 0, sequence: self.number, publisher: self.flow }.write(&mut payload);
         let message = Message { dup, ..Message::new(&topic, &payload, self.qos) };
         Ok(request::publish(V5, packet_id, message, out)?)
     }
 }
 
-/// The next message of a stream, and its time.
-struct Stream {
+/// The next message of a flow, and its time.
+struct Flow {
     next: Numbered,
     due: Instant,
 }
 
 struct Publisher<'a> {
     identity: Identity<'a>,
-    streams: [Stream; 2],
+    flows: [Flow; 2],
     outbox: InFlightMessages<Numbered>,
 }
 
 /// A publisher, until all it has sent is answered and nothing new is wanted.
 pub(super) fn run(shared: &Shared, random: Random, number: u32) {
     let identity = Identity::new(shared, random, format!("publisher-{number}"));
-    let streams = [QoS::AtLeastOnce, QoS::ExactlyOnce].map(|qos| {
-        let stream = 2 * number + u32::from(qos.as_u8()) - 1;
-        Stream { next: Numbered { stream, qos, number: 0 }, due: Instant::now() }
+    let flows = [QoS::AtLeastOnce, QoS::ExactlyOnce].map(|qos| {
+        let flow = 2 * number + u32::from(qos.as_u8()) - 1;
+        Flow { next: Numbered { flow, qos, number: 0 }, due: Instant::now() }
     });
-    let mut publisher = Publisher { identity, streams, outbox: InFlightMessages::default() };
+    let mut publisher = Publisher { identity, flows, outbox: InFlightMessages::default() };
     while let Some((mut link, _)) = publisher.identity.connect() {
         // Whatever breaks the connection, the next one goes on.
         if publisher.serve(&mut link).is_ok() {
@@ -92,15 +92,15 @@ impl Publisher<'_> {
     fn fill(&mut self, out: &mut Vec<u8>) -> Result<()> {
         let Identity { shared, node, .. } = self.identity;
         let now = Instant::now();
-        for Stream { next, due } in &mut self.streams {
-            let Numbered { stream, qos, number } = *next;
-            let in_flight = self.outbox.iter().filter(|sent| sent.message.stream == stream);
+        for Flow { next, due } in &mut self.flows {
+            let Numbered { flow, qos, number } = *next;
+            let in_flight = self.outbox.iter().filter(|sent| sent.message.flow == flow);
             if *due > now || in_flight.count() >= WINDOW {
                 continue;
             }
-            // A stream that is late does not catch up.
+            // A flow that is late does not catch up.
             *due = (*due + PACE).max(now);
-            shared.history.record(Event::Sent { stream, number, qos: qos.as_u8(), node });
+            shared.history.record(Event::Sent { flow, number, qos: qos.as_u8(), node });
             next.append(self.outbox.push(qos, *next)?, false, out)?;
             next.number += 1;
         }
@@ -111,11 +111,11 @@ impl Publisher<'_> {
         let Identity { shared, node, .. } = self.identity;
         let ack = Ack::from_packet(packet).ok_or_else(|| Error::unexpected(packet))?;
         match self.outbox.acknowledge(ack) {
-            Outcome::Accepted(Numbered { stream, number, .. }) => {
-                shared.history.record(Event::Acknowledged { stream, number, node });
+            Outcome::Accepted(Numbered { flow, number, .. }) => {
+                shared.history.record(Event::Acknowledged { flow, number, node });
             }
-            Outcome::Refused(Numbered { stream, number, .. }) => {
-                shared.history.record(Event::Refused { stream, number, code: ack.reason.as_u8() });
+            Outcome::Refused(Numbered { flow, number, .. }) => {
+                shared.history.record(Event::Refused { flow, number, code: ack.reason.as_u8() });
             }
             Outcome::Completed(_) | Outcome::Stale => {}
             Outcome::Mismatched => bail!("an answer of the wrong kind: {ack:?}"),

@@ -105,13 +105,13 @@ fn take(
             let stamp = Stamp::read(publish.payload).context("a message of another test")?;
             let ack = Ack::for_publish(publish.qos, publish.packet_id).context("QoS 0")?;
             if inbox.receive(publish.qos, publish.packet_id) {
-                let (client, stream, number) = (client.to_owned(), stamp.publisher, stamp.sequence);
+                let (client, flow, number) = (client.to_owned(), stamp.publisher, stamp.sequence);
                 // A damaged mark names a version that was never written.
                 let marks = publish.properties.user_properties.iter();
                 let marks =
                     marks.map(|(hook, it)| (hook.to_owned(), it.parse().unwrap_or(u64::MAX)));
                 let marks = marks.collect();
-                shared.history.record(Event::Received { client, stream, number, marks });
+                shared.history.record(Event::Received { client, flow, number, marks });
             }
             ack
         }
