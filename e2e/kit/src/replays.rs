@@ -96,6 +96,7 @@ impl Place {
 pub struct Replays {
     /// Each has whether its QoS is 2. A publisher that repeats QoS 1 makes a new message.
     acknowledged: BTreeMap<Numbered, bool>,
+    sent_again: BTreeSet<Numbered>,
     /// All that anybody has read, by identifier.
     stored: BTreeMap<u64, Numbered>,
     readers: BTreeMap<String, Vec<Place>>,
@@ -107,6 +108,11 @@ impl Replays {
     /// A publisher has the acknowledgement of a message for the streams.
     pub fn acknowledge(&mut self, message: Numbered, is_qos2: bool) {
         self.acknowledged.insert(message, is_qos2);
+    }
+
+    /// A publisher repeats a message. Its first copy may have been refused, so it may follow later ones.
+    pub fn send_again(&mut self, message: Numbered) {
+        self.sent_again.insert(message);
     }
 
     /// A reader exists, even if it never gets a message.
@@ -169,7 +175,9 @@ impl Replays {
                 if self.acknowledged.get(message) == Some(&true) {
                     return Err(format!("stream_once: {message:?} has QoS 2 and is stored twice"));
                 }
-            } else if let Some(last) = newest.insert(topic, number).filter(|last| *last > number) {
+            } else if !self.sent_again.contains(message)
+                && let Some(last) = newest.insert(topic, number).filter(|last| *last > number)
+            {
                 return Err(format!("stream_order: {message:?} is stored after number {last}"));
             }
         }
