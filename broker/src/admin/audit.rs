@@ -5,6 +5,7 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use broker_admin_api::AdminRole::Operator;
 use broker_admin_api::{AuditPage, AuditQuery, Reason, path};
+use broker_core::cluster_state::Feature;
 use broker_records::audit::{AuditEntry, Event, Trail};
 use tokio::task::spawn_blocking;
 
@@ -32,12 +33,8 @@ async fn list(
 
 /// Refuses while the cluster's feature level has no trail.
 pub(super) fn audited_records(context: &AdminContext) -> Result<&Records, Refusal> {
-    let (records, level) = (&context.records, *context.meta.feature_level().borrow());
-    if records.is_writable() {
-        Ok(records)
-    } else {
-        Err(RecordsError::FeatureLevel { level }.into())
-    }
+    RecordsError::unless_known(Feature::OwnedRecords, *context.meta.feature_level().borrow())?;
+    Ok(&context.records)
 }
 
 fn page(trail: &Trail, query: &AuditQuery, limit: usize) -> AuditPage {

@@ -3,7 +3,9 @@
 use broker_cluster::Speaks;
 use broker_cluster::meta::{CheckedState, MetaTiming, ProposeError};
 use broker_cluster::records::{Records, RecordsError, SyncError};
-use broker_policy::{Client, Edit, PasswordHash, Policy, Record, RecordKey, RecordSet};
+use broker_policy::{
+    Acl, AclType, Client, Edit, PasswordHash, Policy, Record, RecordKey, RecordSet, Role,
+};
 use broker_records::{Actor, Opaque, Owner, Provenance, Via};
 use test_kit::soon;
 
@@ -169,4 +171,27 @@ async fn the_first_records_of_a_new_cluster_are_in_the_trail() {
     let change = records.current().change(vec![user("pump")], Vec::new()).unwrap();
     records.sync(&actor(), &change).await.unwrap();
     assert_eq!(records.trail().borrow().last(), 1);
+}
+
+#[tokio::test]
+async fn below_level_8_no_writer_commits_a_rule_about_replay() {
+    let acl = Acl { acl_type: AclType::Replay, topic: "#".into(), priority: 0, allow: true };
+    let role = |name: &str| Record::Role(Role { acls: vec![acl.clone()], ..Role::new(name) });
+    for level in [3, 7, 8] {
+        let cluster = Cluster::new(1);
+        let node = cluster
+            .start_speaking(0, Speaks { feature_level_max: level, ..Speaks::default() })
+            .await;
+        found(&node).await;
+        soon("feature level", || *node.meta.feature_level().borrow() == level).await;
+        let records = Records::new(node.meta.clone());
+        let expected =
+            if level < 8 { Err(RecordsError::FeatureLevel { level, needed: 8 }) } else { Ok(()) };
+        assert_eq!(put(&records, Owner::Dynsec, role("a")).await, expected);
+        let change = records.current().change(vec![role("b")], Vec::new()).unwrap();
+        assert_eq!(
+            records.sync(&actor(), &change).await.map(drop),
+            expected.map_err(SyncError::from)
+        );
+    }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use broker_core::cluster_state::{Command, Outcome};
+use broker_core::cluster_state::{Command, Feature, Outcome};
 use broker_policy::{ChangeError, Edit, Policy, PolicyChange, Record, RecordSet, Revision};
 use broker_records::{Actor, CHANGE_BYTES_MAX, Owner, RecordKind};
 
@@ -81,10 +81,12 @@ impl<E: Environment> Records<E> {
         author: Author<'_>,
         change: &PolicyChange,
     ) -> Result<u64, SyncError> {
+        self.check_replay(&change.upserts)?;
         if !change.upserts.iter().all(Record::is_known_to_older_brokers)
             || change.removals.iter().any(|key| key.kind() == RecordKind::Other)
         {
-            return Err(RecordsError::FeatureLevel { level: self.level() }.into());
+            let needed = Feature::OwnedRecords.level();
+            return Err(RecordsError::FeatureLevel { level: self.level(), needed }.into());
         }
         let before = self.current();
         let plain = PolicyChange { provenance: BTreeMap::new(), ..change.clone() };

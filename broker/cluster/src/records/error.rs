@@ -11,13 +11,14 @@ use crate::meta::ProposeError;
 pub enum RecordsError {
     /// Some member may not know the command.
     #[error(
-        "this needs feature level {}, and the cluster is at {level}: finish the upgrade of all \
-         brokers, and remove cluster.feature_level_max if it is set",
-        Feature::OwnedRecords.level()
+        "this needs feature level {needed}, and the cluster is at {level}: finish the upgrade of all \
+         brokers, and remove cluster.feature_level_max if it is set"
     )]
     FeatureLevel {
         /// The cluster's level.
         level: u16,
+        /// The level from which all members know it.
+        needed: u16,
     },
     /// A record has another owner.
     #[error(transparent)]
@@ -34,6 +35,19 @@ pub enum RecordsError {
     /// The cluster didn't commit or confirm in time.
     #[error(transparent)]
     Propose(#[from] ProposeError),
+}
+
+impl RecordsError {
+    /// Checks that a cluster at this level has a feature.
+    ///
+    /// # Errors
+    /// [`Self::FeatureLevel`].
+    pub fn unless_known(feature: Feature, level: u16) -> Result<(), Self> {
+        feature
+            .is_in(level)
+            .then_some(())
+            .ok_or(Self::FeatureLevel { level, needed: feature.level() })
+    }
 }
 
 impl From<EditError> for RecordsError {

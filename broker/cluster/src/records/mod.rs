@@ -12,7 +12,7 @@ mod notes;
 use std::sync::Arc;
 
 use broker_core::cluster_state::{Command, EditId, Feature, Outcome, RecordsCommand};
-use broker_policy::{Edit, Policy};
+use broker_policy::{Edit, Policy, Record};
 use broker_records::audit::{AuditEntry, Note, Trail, TrailChange};
 use broker_records::{Actor, CHANGE_BYTES_MAX};
 use openraft::AsyncRuntime;
@@ -128,6 +128,7 @@ impl<E: Environment> Records<E> {
         'attempt: for _ in 0..ATTEMPTS_MAX {
             let before = self.current();
             let (edit, value) = plan(&before);
+            self.check_replay(&edit.upserts)?;
             let (mut after, mut serial) = (before.edited(&edit)?, before.serial());
             for step in after.records().edits_since(before.records(), edit.owner, step_bytes_max) {
                 let (notes, surplus) = author.bounded(author.notes(&before, &after, &step));
@@ -144,6 +145,14 @@ impl<E: Environment> Records<E> {
         Err(RecordsError::Contended)
     }
 
+    /// A member that can't read a rule about replay would have to stop at its entry.
+    fn check_replay(&self, upserts: &[Record]) -> Result<(), RecordsError> {
+        match upserts.iter().any(|it| matches!(it, Record::Role(role) if role.names_replay())) {
+            true => RecordsError::unless_known(Feature::ReplayRights, self.level()),
+            false => Ok(()),
+        }
+    }
+
     /// Gives the new serial; `None` if another change came first.
     async fn commit(
         &self,
@@ -151,9 +160,7 @@ impl<E: Environment> Records<E> {
         edit: Option<(u64, Edit)>,
         trail: TrailChange,
     ) -> Result<Option<u64>, RecordsError> {
-        if !self.is_writable() {
-            return Err(RecordsError::FeatureLevel { level: self.level() });
-        }
+        RecordsError::unless_known(Feature::OwnedRecords, self.level())?;
         let command = RecordsCommand { id, time_millis: self.meta.now().0, edit, trail };
         let Proposed { outcome, log_index } =
             self.meta.propose(&Command::Records(Box::new(command))).await?;

@@ -112,7 +112,8 @@ impl Record {
     pub fn is_known_to_older_brokers(&self) -> bool {
         match self {
             Self::Client(client) => client.password.iter().all(PasswordHash::is_mosquitto_form),
-            Self::Group(_) | Self::Role(_) | Self::Settings(_) => true,
+            Self::Role(role) => !role.names_replay(),
+            Self::Group(_) | Self::Settings(_) => true,
             Self::Other(_) => false,
         }
     }
