@@ -69,6 +69,9 @@ pub enum Feature {
     Streams,
     /// The state remembers the keys of messages that came by HTTP.
     IdempotencyKeys,
+    /// The searches for room in a group or a long queue, and for a user's delayed messages, are
+    /// bounded. Changes of the policy share a sweep.
+    BoundedSearches,
 }
 
 impl Feature {
@@ -88,7 +91,7 @@ impl Feature {
             | Self::Broadcasts
             | Self::Sweeps
             | Self::PacedFilters => 7,
-            Self::ReplayRights | Self::Streams | Self::IdempotencyKeys => 8,
+            Self::ReplayRights | Self::Streams | Self::IdempotencyKeys | Self::BoundedSearches => 8,
         }
     }
 

@@ -36,6 +36,9 @@ pub struct SessionLimits {
     /// Whether a queue may span more than 65,535 numbers. The state sets it from its feature level.
     #[serde(skip)]
     pub has_long_queues: bool,
+    /// Whether a long queue is searched for expired messages only once a second. Set in the same way.
+    #[serde(skip)]
+    pub has_bounded_searches: bool,
 }
 
 impl Default for SessionLimits {
@@ -47,6 +50,7 @@ impl Default for SessionLimits {
             bytes_max: 64 << 20,
             bytes_total_max: 1 << 30,
             has_long_queues: false,
+            has_bounded_searches: false,
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Queues with more messages than there are Packet Identifiers.
 
-use super::record::SPAN_MAX;
+use super::record::{SHORT_QUEUE_MAX, SPAN_MAX};
 use super::testing::*;
 use super::{MessageForm, Operation, OperationOutcome, SessionRef};
 use crate::cluster_state::FEATURE_LEVEL_MAX;
@@ -68,4 +68,30 @@ fn a_full_queue_makes_room_as_soon_as_a_message_has_expired() {
     assert!(publish(5_000, "e", 7_000) && !publish(6_999, "f", 90_000));
     assert!(publish(7_000, "g", 90_000));
     assert_eq!(machine.payloads("away"), ["a", "g"]);
+}
+
+#[test]
+fn a_long_full_queue_is_searched_for_expired_messages_once_a_second() {
+    for (level, expected) in [(7, [true, true]), (FEATURE_LEVEL_MAX, [false, true])] {
+        let mut machine = Machine::new();
+        machine.store.set_feature_level(level);
+        machine.limits.messages_max = SHORT_QUEUE_MAX as u64 + 1;
+        let session = session("away", machine.attach("away"));
+        machine.subscribe(session, "t", QoS::AtLeastOnce);
+        machine.one(detach(session, 0));
+        let (start, lasting) = (machine.now, message("t", "x", QoS::AtLeastOnce));
+        for millis in 1..=machine.limits.messages_max {
+            let message = Message::new(&lasting.publish().unwrap(), start.plus(millis)).unwrap();
+            machine.publish_from(None, &message);
+        }
+        let taken = [999, 1_000].map(|millis| {
+            machine.now = start.plus(millis);
+            machine.publish_from(None, &lasting) == OperationOutcome::Done
+        });
+        assert_eq!(taken, expected);
+        assert_eq!(
+            machine.store.totals().messages,
+            SHORT_QUEUE_MAX as u64 - 997 + u64::from(taken[0])
+        );
+    }
 }

@@ -110,6 +110,9 @@ pub(super) struct SessionRecord {
 /// Identifiers. A step that searches a queue looks at no more entries either.
 pub(super) const SPAN_MAX: usize = 65_535;
 
+/// The longest queue that each new message may search for expired ones.
+pub(super) const SHORT_QUEUE_MAX: usize = 2_048;
+
 impl SessionRecord {
     pub(super) fn new(client_id: ClientId) -> Self {
         Self {
@@ -184,20 +187,26 @@ impl SessionRecord {
     pub(super) fn drop_expired(
         &mut self,
         now: Millis,
+        limits: &SessionLimits,
         applied: &mut SessionBatchResult,
     ) -> (u64, u64) {
-        if self.holder.is_some() || now.0 / 1_000 < u64::from(self.fresh_until) {
+        // In a long queue some message expires at every moment. Those of this second wait for the next.
+        let until = match limits.has_bounded_searches && self.queue.len() > SHORT_QUEUE_MAX {
+            true => Millis(now.0.saturating_sub(now.0 % 1_000 + 1)),
+            false => now,
+        };
+        if self.holder.is_some() || until.0 / 1_000 < u64::from(self.fresh_until) {
             return (0, 0);
         }
         let before = (self.messages, self.bytes);
-        let gone: Vec<u64> = self.expired(now).collect();
+        let gone: Vec<u64> = self.expired(until).collect();
         for seq in gone {
             let message = self.finish(seq).and_then(|entry| entry.message());
             self.dropped_expired = self.dropped_expired.saturating_add(1);
             applied.note_undelivered(now, self, &message, Loss::Expired);
         }
-        self.fresh_until = self.unsent().map(|(_, entry)| fresh_until(entry)).min().unwrap_or(0);
         self.trim();
+        self.fresh_until = self.unsent().map(|(_, entry)| fresh_until(entry)).min().unwrap_or(0);
         (before.0 - self.messages, before.1 - self.bytes)
     }
 

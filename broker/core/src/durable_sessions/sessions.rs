@@ -248,7 +248,7 @@ fn keep(
     applied: &mut SessionBatchResult,
 ) {
     if !record.has_room(entry.bytes(), incoming.limits) {
-        let (messages, bytes) = record.drop_expired(incoming.now, applied);
+        let (messages, bytes) = record.drop_expired(incoming.now, incoming.limits, applied);
         kept.expired += messages;
         kept.expired_bytes += bytes;
         if messages == 0 || !record.has_room(entry.bytes(), incoming.limits) {

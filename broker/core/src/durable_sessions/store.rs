@@ -157,7 +157,11 @@ impl SessionStore {
 
     /// These limits as they hold at the cluster's feature level.
     pub(super) fn in_force(&self, limits: SessionLimits) -> SessionLimits {
-        SessionLimits { has_long_queues: self.has_feature(Feature::LongQueues), ..limits }
+        SessionLimits {
+            has_long_queues: self.has_feature(Feature::LongQueues),
+            has_bounded_searches: self.has_feature(Feature::BoundedSearches),
+            ..limits
+        }
     }
 
     /// What the cluster has agreed to write.
