@@ -8,9 +8,10 @@ use serde::{Deserialize, Serialize};
 
 use super::apply::Applying;
 use super::batch::OperationOutcome;
-use super::operation::{DelayForm, DelayLimits};
+use super::operation::{DelayForm, DelayLimits, Operation};
 use super::publish::Due;
 use super::store::SessionStore;
+use crate::cluster_state::Feature;
 use crate::person::{has_topic, is_user};
 use crate::router::Message;
 use crate::sorted::Sorted;
@@ -22,6 +23,9 @@ const UNJUDGED_BYTES_MAX: u64 = 256 << 20;
 
 /// What such a message counts beside its own bytes.
 const UNJUDGED_BYTES: u64 = 128;
+
+/// Messages that one batch of an erasure drops.
+const ERASED_AT_ONCE: usize = 2_048;
 
 /// A message that is kept.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -125,11 +129,9 @@ impl Delayed {
         Some(held)
     }
 
-    /// Drops the messages that a user sent, and those to its topics.
-    pub(super) fn forget(&mut self, person: &PersonRequest) {
-        for (at, number, _) in self.clone().iter().filter(|(.., held)| held.is_of(person)) {
-            self.take((at, number)).or_else(|| self.take_unjudged(number));
-        }
+    /// The messages that a user sent, and those to its topics, which are not due yet.
+    fn keys_of(&self, person: &PersonRequest) -> Vec<DelayedKey> {
+        self.messages.iter().filter(|(_, held)| held.is_of(person)).map(|(key, _)| *key).collect()
     }
 
     /// What a snapshot has of them: time, number, message.
@@ -160,6 +162,24 @@ impl SessionStore {
         self.control().delayed.messages.value(&key).map(|held| Arc::clone(&held.message))
     }
 
+    /// Batches of encoded operations that drop a user's delayed messages, to be proposed before
+    /// [`Operation::Forget`]. It looks at all of them, without a lock.
+    #[must_use]
+    pub fn delayed_erasures(&self, person: &PersonRequest) -> Vec<Vec<u8>> {
+        if !self.has_feature(Feature::SingleRemovals) {
+            return Vec::new();
+        }
+        let encode = |keys: &[DelayedKey]| {
+            let mut batch = Vec::new();
+            for &(due_at, number) in keys {
+                let _ = Operation::DeleteDelayed { due_at, number }.encode(&mut batch);
+            }
+            batch
+        };
+        let delayed = self.control().delayed.clone();
+        delayed.keys_of(person).chunks(ERASED_AT_ONCE).map(encode).collect()
+    }
+
     /// Whether one more message, of so many bytes, could be kept.
     pub(crate) fn may_delay(&self, bytes: u64, limits: DelayLimits) -> bool {
         self.control().delayed.has_room(bytes, limits)
@@ -169,6 +189,19 @@ impl SessionStore {
 impl Applying<'_> {
     pub(super) fn delete_delayed(&mut self, key: DelayedKey) -> OperationOutcome {
         self.control.delayed.take(key).map_or(OperationOutcome::Stale, |_| OperationOutcome::Done)
+    }
+
+    /// Drops a user's messages. Among very many, [`SessionStore::delayed_erasures`] has found those
+    /// that are not due.
+    pub(super) fn forget_delayed(&mut self, person: &PersonRequest) {
+        let all = &mut self.control.delayed;
+        if all.totals().0 <= self.store.at_once || !self.store.has_feature(Feature::BoundedSearches)
+        {
+            all.keys_of(person).into_iter().for_each(|key| drop(all.take(key)));
+        }
+        for (number, _) in all.unjudged.clone().iter().filter(|(_, held)| held.is_of(person)) {
+            all.take_unjudged(*number);
+        }
     }
 
     /// Keeps a message until its time has come.

@@ -8,6 +8,9 @@ use crate::codec::packet::SubscriptionOptions;
 use crate::sorted::Sorted;
 use crate::types::{NodeId, SubscriptionId};
 
+/// After so many full members a message has no room. The next message begins behind them.
+pub(super) const MEMBERS_ASKED_MAX: usize = 1_000;
+
 /// A session that shares a Subscription.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Member {

@@ -137,7 +137,7 @@ impl Applying<'_> {
             self.store.shard(key.as_str()).change(key.as_str(), |record| record.will = None);
             self.end_session(key.as_str());
         }
-        self.control.delayed.forget(&person);
+        self.forget_delayed(&person);
         self.forget_broadcasts(|topic| has_topic(&person, topic));
         // A remnant may hold the user's messages. Its identifier comes first in its shard.
         let has_remnant =

@@ -11,7 +11,7 @@ use super::batch::{BatchOrigin, OperationOutcome};
 use super::delayed::Held;
 use super::entry::Entry;
 use super::form::MessageForm;
-use super::group::Member;
+use super::group::{MEMBERS_ASKED_MAX, Member};
 use super::index::DurableRoute;
 use super::operation::{GroupForm, PublisherForm, SessionRef, StampedForm};
 use super::record::StoredWill;
@@ -247,9 +247,9 @@ impl Applying<'_> {
         left: Option<&SessionKey>,
         kept: &mut KeepCount,
     ) -> bool {
-        let (index, mut taker) = (self.store.read_index(), None);
+        let (index, mut last, mut is_taken) = (self.store.read_index(), None, false);
         let Some((key, group)) = index.groups.get_key_value(form.key) else { return false };
-        for (session, member) in group.candidates(form.pick, are_connected) {
+        for (asked, (session, member)) in (1..).zip(group.candidates(form.pick, are_connected)) {
             if left == Some(session) {
                 continue;
             }
@@ -261,15 +261,20 @@ impl Applying<'_> {
             drop(shard);
             self.count_kept(one, incoming.message.bytes() as u64);
             if one.sessions > 0 {
-                (*kept, taker) = (one, Some(session.clone()));
+                (*kept, last, is_taken) = (one, Some(session.clone()), true);
                 break;
             }
             kept.full = 1;
+            if asked >= MEMBERS_ASKED_MAX && self.store.has_feature(Feature::BoundedSearches) {
+                last = Some(session.clone());
+                break;
+            }
         }
         drop(index);
-        let is_taken = taker.is_some();
-        if is_taken && let Some(group) = self.store.write_index().groups.get_mut(form.key) {
-            group.last = taker;
+        if last.is_some()
+            && let Some(group) = self.store.write_index().groups.get_mut(form.key)
+        {
+            group.last = last;
         }
         is_taken
     }

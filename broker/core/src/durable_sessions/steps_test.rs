@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_admin_api::{ClientPage, ClientQuery};
+use broker_admin_api::{ClientPage, ClientQuery, PersonRequest};
 
+use super::group::MEMBERS_ASKED_MAX;
 use super::record::SessionRecord;
 use super::testing::*;
 use super::*;
@@ -158,4 +159,47 @@ fn a_page_in_the_order_of_identifiers_reads_few_sessions_and_counts_the_rest() {
         assert_eq!(listed.len() as u64 + list.more, 2_000);
     }
     assert_eq!(listed, away);
+}
+
+#[test]
+fn a_message_asks_a_limited_number_of_full_members_and_the_next_one_goes_on_behind_them() {
+    use OperationOutcome::{Done, Full};
+    for (level, expected) in [(7, [Done, Full]), (8, [Full, Done])] {
+        let mut machine = Machine::fleet(MEMBERS_ASKED_MAX);
+        machine.store.set_feature_level(level);
+        machine.limits.bytes_max = 1;
+        machine.publish("all/x", "fills", QOS);
+        machine.settle(|_| 0);
+        machine.attach("empty");
+        for id in (0..MEMBERS_ASKED_MAX).map(|it| format!("d{it:04}")).chain(["empty".into()]) {
+            machine.subscribe(held(&machine, &id), "$share/g/jobs", QOS);
+        }
+        assert_eq!([(); 2].map(|()| machine.publish("jobs", "x", QOS)), expected);
+    }
+}
+
+#[test]
+fn the_proposer_of_an_erasure_searches_many_delayed_messages() {
+    for (level, left) in [(7, 100), (8, 200)] {
+        let (mut machine, message) = (Machine::fleet(0), message("t", "x", QOS));
+        machine.store.set_feature_level(level);
+        for name in ["ann", "bob"].repeat(100) {
+            machine.one(Operation::Delay(DelayForm {
+                publisher: None,
+                client_id: name,
+                username: Some(name),
+                seconds: 60,
+                limits: DelayLimits { messages_max: 200, bytes_max: u64::MAX },
+                message: MessageForm::of(&message),
+            }));
+        }
+        machine.one(Operation::Forget { username: "ann", topics: Vec::new() });
+        assert_eq!(machine.store.totals().delayed_messages, left);
+        let ann = PersonRequest { username: "ann".into(), ..Default::default() };
+        let mut batch = machine.batch(&[]);
+        batch.operations = machine.store.delayed_erasures(&ann).concat().into();
+        machine.apply(&batch);
+        assert!(machine.store.pending_of(&ann).is_empty());
+        assert_eq!(machine.store.totals().delayed_messages, 100);
+    }
 }

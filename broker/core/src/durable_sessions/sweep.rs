@@ -24,6 +24,9 @@ use crate::types::NodeId;
 /// While so many sweeps wait, a further change of users ends its sessions at once.
 const SWEEPS_MAX: usize = 64;
 
+/// A sweep with more names is not joined with the next one, which would copy them.
+const NAMES_JOINED_MAX: usize = 4_096;
+
 /// Sessions that are looked at under one lock.
 const PORTION: usize = 128;
 
@@ -74,6 +77,19 @@ enum Cause {
 }
 
 impl Sweep {
+    /// Whether the sweep of the next policy can do this one's work too. It can't if a barred name is
+    /// admitted again, since it would end that name's new sessions.
+    fn can_begin_later(&self, policy: &Policy) -> bool {
+        let Cause::ShutOut { users, barred } = &*self.cause else { return false };
+        let is_still_barred = |name: &String| match policy.client(name) {
+            Some(client) => client.disabled,
+            None => policy.admits(Some(name), name).is_err(),
+        };
+        (self.cursor.shard, self.cursor.passed()) == (0, None)
+            && users.as_ref().map_or(0, BTreeSet::len) + barred.len() <= NAMES_JOINED_MAX
+            && barred.iter().all(is_still_barred)
+    }
+
     fn detaches(&self, record: &SessionRecord) -> bool {
         let Cause::Gone { node, start } = *self.cause else { return false };
         record.attachment <= self.attachment
@@ -146,7 +162,15 @@ impl SessionStore {
             }
         }
         let mut control = self.control();
-        control.begin_sweep(Cause::ShutOut { users: users.cloned(), barred });
+        let mut users = users.cloned();
+        if self.has_feature(Feature::BoundedSearches)
+            && let Some(last) = control.sweeps.waiting.pop_if(|last| last.can_begin_later(policy))
+            && let Cause::ShutOut { users: others, barred: more } = &*last.cause
+        {
+            users = users.zip(others.as_ref()).map(|(users, others)| &users | others);
+            barred.extend(more.iter().cloned());
+        }
+        control.begin_sweep(Cause::ShutOut { users, barred });
         control.wake_keeper();
     }
 

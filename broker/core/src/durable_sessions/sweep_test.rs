@@ -107,3 +107,24 @@ fn an_erasure_is_done_only_when_a_long_queue_has_gone() {
         (OperationOutcome::Done, 0)
     );
 }
+
+#[test]
+fn a_burst_of_policy_changes_shares_one_sweep() {
+    let (mut machine, closed) = (watched(300), Policy::default());
+    machine.store.shut_out(&Impact::Users(["fleet".to_owned()].into()), &machine.policy, &closed);
+    for _ in 0..200 {
+        assert_eq!(looks(|| machine.store.shut_out(&Impact::Everyone, &closed, &closed)), 0);
+    }
+    assert!(machine.settle(|totals| totals.sessions) < 30);
+    assert_eq!(machine.store.totals().sessions, 1, "the first change has barred the fleet");
+}
+
+#[test]
+fn a_later_policy_change_spares_the_session_of_a_user_who_is_admitted_again() {
+    let mut machine = Machine::fleet(300);
+    machine.store.shut_out(&Impact::Everyone, &machine.policy, &Policy::default());
+    machine.connect_device("new", false);
+    machine.store.shut_out(&Impact::Everyone, &machine.policy, &machine.policy);
+    machine.settle(|_| 0);
+    assert!(machine.store.contains("new") && machine.store.totals().sessions == 1);
+}

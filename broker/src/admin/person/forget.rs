@@ -71,9 +71,9 @@ async fn erase(
         }
         PersonStep::Pending => {
             let (store, person) = (context.meta.sessions(), Arc::clone(request));
-            for erasures in
-                tokio::task::spawn_blocking(move || store.will_erasures(&person)).await?
-            {
+            let find =
+                move || [store.will_erasures(&person), store.delayed_erasures(&person)].concat();
+            for erasures in tokio::task::spawn_blocking(find).await? {
                 commit(context, erasures).await?;
             }
             let topics = request.topics.iter().map(String::as_str).collect();
