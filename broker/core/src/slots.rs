@@ -4,6 +4,9 @@
 
 const PAGE_SLOTS: usize = 64;
 
+/// Slots that one call of [`RollingSums::renew`] reads.
+const SUMMED_SLOTS: usize = 65_536;
+
 /// Values in numbered slots. The slot that was freed last is used first.
 #[derive(Debug)]
 pub(crate) struct Slots<T> {
@@ -70,9 +73,42 @@ impl<T> Slots<T> {
     }
 }
 
+/// Sums over all values of a table. Those of a very large table are renewed a part at a time.
+#[derive(Debug, Default)]
+pub(crate) struct RollingSums<const N: usize> {
+    parts: Vec<[u64; N]>,
+    /// The part that was read last.
+    last: usize,
+}
+
+impl<const N: usize> RollingSums<N> {
+    /// Reads the next part. The others count as they were at their turn.
+    pub(crate) fn renew<T>(&mut self, slots: &Slots<T>, of: impl Fn(&T) -> [u64; N]) -> [u64; N] {
+        let add = |sums: [u64; N], one: [u64; N]| std::array::from_fn(|at| sums[at] + one[at]);
+        self.parts.resize(slots.capacity() / SUMMED_SLOTS + 1, [0; N]);
+        self.last = (self.last + 1) % self.parts.len();
+        let part = (self.last * SUMMED_SLOTS..slots.capacity()).take(SUMMED_SLOTS);
+        self.parts[self.last] = part.filter_map(|slot| slots.get(slot)).map(of).fold([0; N], add);
+        self.parts.iter().copied().fold([0; N], add)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn sums_over_a_large_table_read_one_part_at_a_time() {
+        let (mut slots, mut sums) = (Slots::default(), RollingSums::default());
+        slots.insert(());
+        assert_eq!([1, 2].map(|each| sums.renew(&slots, |()| [each])), [[1], [2]]);
+        (0..SUMMED_SLOTS).for_each(|_| _ = slots.insert(()));
+        let all = SUMMED_SLOTS as u64 + 1;
+        assert_eq!(
+            [1, 1, 0, 0].map(|each| sums.renew(&slots, |()| [each])),
+            [[3], [all], [all - 1], [0]]
+        );
+    }
 
     #[test]
     fn it_numbers_values_as_a_slab_does_and_never_moves_one() {

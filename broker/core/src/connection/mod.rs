@@ -28,7 +28,7 @@ pub(crate) use topic_alias::TopicAliases;
 use crate::codec::ReasonCode;
 use crate::router::Message;
 use crate::session::SessionSlot;
-use crate::slots::Slots;
+use crate::slots::{RollingSums, Slots};
 use crate::tap::Taps;
 use crate::types::{ClientId, ConnectionId, Millis, ProtocolVersion};
 
@@ -266,6 +266,8 @@ pub(crate) struct Connections {
     generation: u32,
     /// The slot at which [`Self::not_closing`] goes on.
     drained_to: usize,
+    buffered: RollingSums<1>,
+    waiting: RollingSums<2>,
     pub(crate) touched: Vec<ConnectionId>,
     pub(crate) pool: BufferPool,
     /// `None` while nobody looks. They are here because every step of the engine can reach this.
@@ -362,18 +364,19 @@ impl Connections {
         connection.output.len()
     }
 
-    /// Bytes in buffers of connections. Costs a pass over all of them.
-    pub(crate) fn buffered_bytes(&self) -> u64 {
-        let bytes = |state: &Connection| state.input.capacity() + state.owed_bytes();
-        self.slots.iter().map(|(_, state)| bytes(state) as u64).sum()
+    /// Bytes in buffers of connections. Of very many, each call reads a part anew.
+    pub(crate) fn buffered_bytes(&mut self) -> u64 {
+        let bytes = |state: &Connection| [(state.input.capacity() + state.owed_bytes()) as u64];
+        self.buffered.renew(&self.slots, bytes)[0]
     }
 
-    /// Packets that wait to be written, and their bytes. Costs a pass over all connections.
-    pub(crate) fn waiting(&self) -> (u64, u64) {
-        self.slots.iter().fold((0, 0), |(packets, bytes), (_, state)| match state.output.len() {
-            0 => (packets, bytes),
-            len => (packets + state.output.packets(), bytes + len as u64),
-        })
+    /// Packets that wait to be written, and their bytes. They are read in the same way.
+    pub(crate) fn waiting(&mut self) -> (u64, u64) {
+        let waiting = |state: &Connection| match state.output.len() {
+            0 => [0, 0],
+            len => [state.output.packets(), len as u64],
+        };
+        self.waiting.renew(&self.slots, waiting).into()
     }
 
     /// At most so many connections that are not about to be closed. It goes on behind the last ones, so

@@ -31,6 +31,7 @@ impl Engine {
         self.look_for_newcomers(now);
         self.publish_delayed(now);
         self.propose_lost(now);
+        self.look_at_unseen(now);
         if self.timers.wants_compaction() {
             let (connections, sessions) = (&self.connections, &self.sessions);
             self.timers.compact(|at, key| match key {
@@ -54,6 +55,7 @@ impl Engine {
             self.newcomers.next(),
             self.delayed.next().filter(|_| self.takes_due()),
             self.durable.next_lost(),
+            self.durable.next_unseen(),
         ];
         let timer = self.timers.next().map(|at| at.max(self.timers.paused_until));
         timer.into_iter().chain(others.into_iter().flatten()).min()

@@ -13,6 +13,7 @@ mod inbound;
 mod keyed;
 mod lost;
 mod outbound;
+mod ready;
 mod settle;
 mod subscribe;
 mod wills;
@@ -78,6 +79,7 @@ pub(super) struct Durable {
     proposed: HashMap<ProposalId, Vec<Wait>>,
     /// What is to be proposed again.
     lost: lost::Lost,
+    unseen: Option<ready::Unseen>,
     /// Sessions with acknowledgements of this pass, each once.
     marked: Vec<(SessionSlot, u32)>,
     /// Reused from session to session.
@@ -148,6 +150,7 @@ impl Engine {
             sealed: Vec::new(),
             proposed: HashMap::new(),
             lost: lost::Lost::default(),
+            unseen: None,
             marked: Vec::new(),
             buffer: Vec::new(),
             turned_down: Vec::new(),

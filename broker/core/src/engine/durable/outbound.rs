@@ -19,7 +19,7 @@ use crate::engine::trace::Lost;
 use crate::retained::RetainedMessage;
 use crate::session::{Delivery, RetainedCursor, SessionSlot, Sessions, Since};
 use crate::stored::MessageLost;
-use crate::types::{ClientId, ConnectionId, Millis, PacketId, QoS};
+use crate::types::{ConnectionId, Millis, PacketId, QoS};
 
 /// Messages read from the state at a time.
 const READ_MAX: usize = 32;
@@ -35,28 +35,6 @@ enum Stop {
 }
 
 impl Engine {
-    /// The state has new messages for these sessions, or has given them to other connections; with
-    /// `None` for any of them.
-    pub fn sessions_ready(&mut self, now: Millis, sessions: Option<&[ClientId]>) {
-        let slots: Vec<SessionSlot> = match sessions {
-            Some(ids) => ids.iter().filter_map(|id| self.sessions.slot_of(id.as_str())).collect(),
-            None => self.sessions.iter().map(|(slot, _)| slot).collect(),
-        };
-        for slot in slots {
-            let Some(session) = self.sessions.get_mut(slot) else { continue };
-            let (Some(view), Some(durable)) = (&mut session.durable, self.durable.get()) else {
-                self.check_will(now, slot);
-                continue;
-            };
-            view.has_more = true;
-            let is_held = durable.store.is_held(session.client_id.as_str(), view.attachment);
-            match session.connection {
-                Some(connection) if !is_held => self.close_stale(now, connection),
-                _ => self.pump(now, slot),
-            }
-        }
-    }
-
     /// Sends what the state has for the session.
     pub(in crate::engine) fn pump_durable(
         &mut self,
@@ -101,7 +79,7 @@ impl Engine {
     }
 
     /// The session is another connection's: this one is of no more use.
-    fn close_stale(&mut self, now: Millis, connection: ConnectionSlot) {
+    pub(super) fn close_stale(&mut self, now: Millis, connection: ConnectionSlot) {
         if let Some(id) = self.connections.at(connection).map(|state| state.id) {
             let fault = Some(ReasonCode::SessionTakenOver.into());
             self.close(now, id, fault, WillFate::Published);

@@ -3,6 +3,7 @@
 use super::rig::*;
 use crate::codec::packet::*;
 use crate::durable_sessions::{Operation, WillKeeping, WillOperation};
+use crate::engine::timeout::TIMERS_PER_CALL_MAX;
 use crate::engine::{Effect, EngineConfig, SessionsOutcome};
 use crate::types::{ConnectionId, NodeId};
 
@@ -171,5 +172,35 @@ fn a_durable_client_that_is_back_from_an_unreachable_broker_leaves_no_will() {
         leader.send(a, &Packet::Connect(back));
         lose_node_2(&mut leader);
         assert_eq!(leader.received(watcher).len(), usize::from(!is_unreachable));
+    }
+}
+
+#[test]
+fn after_a_snapshot_a_worker_finds_the_published_wills_of_its_clients_in_slices() {
+    let (mut leader, _) = watched(Rig::durable());
+    let mut other = leader.peer(2);
+    for number in 0..TIMERS_PER_CALL_MAX + 5 {
+        other.connect(Connect { will: Some(will("unheard", 0)), ..connect(&number.to_string()) });
+    }
+    (0..2).for_each(|_| lose_node_2(&mut leader));
+    other.engine.sessions_ready(other.now, None);
+    other.settle();
+    assert_eq!(other.closed.len(), TIMERS_PER_CALL_MAX);
+    other.wait(1);
+    assert_eq!(other.closed.len(), TIMERS_PER_CALL_MAX + 5);
+}
+
+/// [MQTT-3.1.2-8]
+#[test]
+fn a_will_does_not_wait_for_its_delay_when_its_session_ends_with_the_connection() {
+    let resumes = Connect { clean_start: false, ..connect("a") };
+    for next in [None, Some(connect("a")), Some(resumes), Some(returning("a"))] {
+        let (mut rig, watcher) = watched(Rig::durable());
+        let a = rig.connect(Connect { will: Some(will("will/a", 60)), ..connect("a") });
+        match next {
+            Some(next) => _ = rig.connect(next),
+            None => rig.lose(a),
+        }
+        assert_eq!(rig.received(watcher), [GONE], "{next:?}");
     }
 }

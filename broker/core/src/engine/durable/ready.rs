@@ -1,0 +1,64 @@
+//! The state has news for sessions of this engine. After a snapshot that may be any of them, so they
+//! are looked at in slices.
+
+use crate::engine::Engine;
+use crate::engine::durable::DurablePart;
+use crate::engine::timeout::TIMERS_PER_CALL_MAX;
+use crate::session::SessionSlot;
+use crate::types::{ClientId, Millis};
+
+/// The sessions that have not been looked at since the last snapshot.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Unseen {
+    /// They are in the slots below this one.
+    slots: usize,
+    due_at: Millis,
+}
+
+impl Engine {
+    /// The state has new messages for these sessions, or has given them to other connections; with
+    /// `None` for any of them.
+    pub fn sessions_ready(&mut self, now: Millis, sessions: Option<&[ClientId]>) {
+        let Some(ids) = sessions else { return self.look_below(now, self.sessions.slot_count()) };
+        for id in ids {
+            if let Some(slot) = self.sessions.slot_of(id.as_str()) {
+                self.session_ready(now, slot);
+            }
+        }
+    }
+
+    /// Looks at the next slice, if one is due.
+    pub(in crate::engine) fn look_at_unseen(&mut self, now: Millis) {
+        let unseen = self.durable.proposer().and_then(|durable| durable.unseen);
+        if let Some(Unseen { slots, .. }) = unseen.filter(|unseen| unseen.due_at <= now) {
+            self.look_below(now, slots);
+        }
+    }
+
+    fn look_below(&mut self, now: Millis, end: usize) {
+        let Some(durable) = self.durable.get_mut() else { return };
+        let slots = end.saturating_sub(TIMERS_PER_CALL_MAX);
+        durable.unseen = (slots > 0).then_some(Unseen { slots, due_at: now.plus(1) });
+        (slots..end).for_each(|slot| self.session_ready(now, slot as SessionSlot));
+    }
+
+    fn session_ready(&mut self, now: Millis, slot: SessionSlot) {
+        let Some(session) = self.sessions.get_mut(slot) else { return };
+        let (Some(view), Some(durable)) = (&mut session.durable, self.durable.get()) else {
+            return self.check_will(now, slot);
+        };
+        view.has_more = true;
+        let is_held = durable.store.is_held(session.client_id.as_str(), view.attachment);
+        match session.connection {
+            Some(connection) if !is_held => self.close_stale(now, connection),
+            _ => self.pump(now, slot),
+        }
+    }
+}
+
+impl DurablePart {
+    /// When [`Engine::look_at_unseen`] has work.
+    pub(in crate::engine) fn next_unseen(&self) -> Option<Millis> {
+        Some(self.proposer()?.unseen?.due_at)
+    }
+}
