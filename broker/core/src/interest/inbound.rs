@@ -1,6 +1,7 @@
 //! The filters of the peers, as they tell them. Pure.
 
 use std::collections::BTreeMap;
+use std::ops::Bound;
 use std::sync::Arc;
 
 use super::known::Known;
@@ -168,15 +169,12 @@ impl Inbound {
     }
 
     /// The groups that a peer has members of, and how many.
-    pub(super) fn groups(&self, node: NodeId) -> impl Iterator<Item = (&Arc<str>, SharedMembers)> {
-        self.peers.get(&node).into_iter().flat_map(|peer| peer.known.groups())
-    }
-
-    /// The same as changes from none.
-    pub(super) fn shared_changes(&self, node: NodeId) -> Vec<InterestChange> {
-        let shared =
-            |(filter, members)| InterestChange::Shared { filter: Arc::clone(filter), members };
-        self.groups(node).map(shared).collect()
+    pub(super) fn groups(
+        &self,
+        node: NodeId,
+        from: Bound<Arc<str>>,
+    ) -> impl Iterator<Item = (&Arc<str>, SharedMembers)> {
+        self.peers.get(&node).map(|peer| peer.known.groups(from)).into_iter().flatten()
     }
 
     pub(super) fn filter_count(&self) -> usize {

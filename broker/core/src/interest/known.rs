@@ -78,7 +78,10 @@ impl Known {
         self.filters.iter().map(|(filter, (is_qos0, _))| (filter, *is_qos0))
     }
 
-    pub(super) fn groups(&self) -> impl Iterator<Item = (&Arc<str>, SharedMembers)> {
-        self.groups.iter().map(|(filter, (members, _))| (filter, *members))
+    pub(super) fn groups(
+        &self,
+        from: Bound<Arc<str>>,
+    ) -> impl Iterator<Item = (&Arc<str>, SharedMembers)> {
+        self.groups.range((from, Bound::Unbounded)).map(|(filter, (members, _))| (filter, *members))
     }
 }

@@ -214,3 +214,24 @@ fn a_burst_stands_in_the_table_once_and_costs_each_worker_one_change() {
         }
     }
 }
+
+#[test]
+fn the_groups_of_a_returning_peer_reach_the_workers_in_slices_and_before_its_next_suback() {
+    let mut pair = Pair::new();
+    let members = SharedMembers { connected: 1, ..SharedMembers::NONE };
+    let group =
+        |number| InterestChange::Shared { filter: format!("$share/g/{number}").into(), members };
+    pair.change(2, &Vec::from_iter((0..COUNT).map(group)));
+    pair.settle();
+    pair.b.link_down(A);
+    pair.answer();
+    pair.updates.clear();
+    pair.b.link_up(A, true);
+    pair.change(3, &[]);
+    for slices in 2..=COUNT / SLICE {
+        pair.round();
+        assert_eq!((pair.updates.len(), pair.confirmed), (slices * SLICE, 2));
+    }
+    pair.settle();
+    assert_eq!((pair.updates.len(), pair.confirmed), (COUNT, 3));
+}

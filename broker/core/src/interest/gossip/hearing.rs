@@ -1,9 +1,20 @@
 //! What follows from the filters that a peer tells, and from its silence. Pure.
 
+use std::ops::Bound;
+use std::sync::Arc;
+
 use super::InterestGossip;
 use crate::interest::inbound::{Heard, SnapshotPart};
 use crate::interest::{InterestChange, InterestMessage, RemoteInterest};
 use crate::types::NodeId;
+
+/// How far the workers are with the groups of a peer whose link has come up.
+#[derive(Debug)]
+pub(super) struct Returning {
+    next: Arc<str>,
+    /// The newest acknowledgement. It says that the workers know all groups, so it waits.
+    held: Option<InterestMessage>,
+}
 
 impl InterestGossip {
     pub(super) fn take_part(&mut self, node: NodeId, part: SnapshotPart) {
@@ -35,11 +46,37 @@ impl InterestGossip {
             }
             Heard::Changed { seq, changes } => {
                 let Some(update) = self.route_to(node, changes) else { return };
-                let message = InterestMessage::Acknowledge { epoch, seq };
-                self.unacknowledged.push_back((update, node, message));
-                self.workers_moved_on();
+                self.acknowledge(node, update, InterestMessage::Acknowledge { epoch, seq });
             }
         }
+    }
+
+    fn acknowledge(&mut self, node: NodeId, update: u64, message: InterestMessage) {
+        match self.returning.get_mut(&node) {
+            Some(returning) => returning.held = Some(message),
+            None => self.unacknowledged.push_back((update, node, message)),
+        }
+        self.workers_moved_on();
+    }
+
+    /// Gives the workers the next slice of the groups that a peer has told; false if it has no number.
+    pub(super) fn restore_groups(&mut self, node: NodeId) -> bool {
+        let (from, held) = match self.returning.remove(&node) {
+            Some(Returning { next, held }) => (Bound::Included(next), held),
+            None => (Bound::Unbounded, None),
+        };
+        let mut rest = self.inbound.groups(node, from);
+        let shared =
+            |(filter, members)| InterestChange::Shared { filter: Arc::clone(filter), members };
+        let slice = rest.by_ref().take(self.outbound.slice).map(shared).collect();
+        let next = rest.next().map(|(filter, _)| Arc::clone(filter));
+        drop(rest);
+        let Some(update) = self.route_to(node, slice) else { return false };
+        self.returning.extend(next.map(|next| (node, Returning { next, held: None })));
+        if let Some(message) = held {
+            self.acknowledge(node, update, message);
+        }
+        true
     }
 
     /// Has the workers route by a peer's changes; gives the update after which they do. Without a number

@@ -3,6 +3,7 @@
 mod hearing;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Bound;
 use std::sync::Arc;
 
 use super::destination::Destinations;
@@ -67,6 +68,8 @@ pub struct InterestGossip {
     unacknowledged: VecDeque<(u64, NodeId, InterestMessage)>,
     /// For a peer whose first set came in parts: the update that brings it to the workers.
     first_sets: BTreeMap<NodeId, u64>,
+    /// Peers whose link has come up, while the workers have only a part of their groups.
+    returning: BTreeMap<NodeId, hearing::Returning>,
     actions: Vec<InterestAction>,
 }
 
@@ -96,6 +99,7 @@ impl InterestGossip {
             unconfirmed: VecDeque::new(),
             unacknowledged: VecDeque::new(),
             first_sets: BTreeMap::new(),
+            returning: BTreeMap::new(),
             actions: Vec::new(),
         }
     }
@@ -163,10 +167,7 @@ impl InterestGossip {
         // Without the link, the answers to its parts were lost.
         self.answer_parts(node);
         self.linked.insert(node);
-        let Some(destination) = self.destinations.assign(node) else { return false };
-        let shared = self.inbound.shared_changes(node);
-        self.update_workers(None, destination, Some(node), &shared);
-        true
+        self.restore_groups(node)
     }
 
     /// The link to `node` is down: it is not waited for, and gets nothing that others of a group
@@ -174,7 +175,8 @@ impl InterestGossip {
     pub fn link_down(&mut self, node: NodeId) {
         self.outbound.link_down(node);
         self.linked.remove(&node);
-        if self.inbound.groups(node).next().is_some()
+        self.returning.remove(&node);
+        if self.groups(node).next().is_some()
             && let Some(destination) = self.destinations.of(node)
         {
             self.tell_workers(None, [RemoteInterest::SharedCleared(destination)]);
@@ -235,15 +237,21 @@ impl InterestGossip {
     /// Whether [`Self::step`] has something to do.
     #[must_use]
     pub fn has_steps(&self) -> bool {
-        self.outbound.untold().next().is_some() || self.inbound.unswept().is_some()
+        self.outbound.untold().next().is_some()
+            || self.inbound.unswept().is_some()
+            || !self.returning.is_empty()
     }
 
-    /// Tells one more slice to each peer whose link has room, and sweeps one slice of stale filters.
+    /// Tells one more slice to each peer whose link has room, sweeps one slice of stale filters, and
+    /// gives the workers one slice of a returning peer's groups.
     pub fn step(&mut self, has_room: impl Fn(NodeId) -> bool) {
         let untold: Vec<NodeId> = self.outbound.untold().filter(|node| has_room(*node)).collect();
         for node in untold {
             let messages = self.outbound.tell_more(node);
             self.tell_peer(node, messages);
+        }
+        if let Some(&node) = self.returning.keys().next() {
+            self.restore_groups(node);
         }
         if let Some(node) = self.inbound.unswept() {
             self.sweep(node);
@@ -270,6 +278,7 @@ impl InterestGossip {
         }
         for node in self.inbound.take_gone(now) {
             self.first_sets.remove(&node);
+            self.returning.remove(&node);
             self.unknown.remove(&node);
             if !self.sweep(node)
                 && let Some(destination) = self.destinations.of(node)
@@ -296,6 +305,7 @@ impl InterestGossip {
     #[must_use]
     pub fn is_heard(&self, node: NodeId) -> bool {
         self.inbound.complete_epoch(node).is_some()
+            && !self.returning.contains_key(&node)
             && !self.unacknowledged.iter().any(|(_, waiting, _)| *waiting == node)
     }
 
@@ -321,7 +331,7 @@ impl InterestGossip {
 
     /// The groups that `node` has members of, and how many, as known here.
     pub fn groups(&self, node: NodeId) -> impl Iterator<Item = (&Arc<str>, SharedMembers)> {
-        self.inbound.groups(node)
+        self.inbound.groups(node, Bound::Unbounded)
     }
 
     /// The worker for a message that a peer sends for one member of a group, by the member's
