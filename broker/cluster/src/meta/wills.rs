@@ -10,7 +10,7 @@ use std::time::Duration;
 use broker_core::cluster_state::Feature;
 use broker_core::durable_sessions::{LiveAudience, LiveMessage, Operation, WillOperation};
 use broker_core::types::{Claim, ClientId, NodeId};
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use openraft::async_runtime::WatchReceiver;
 use openraft::{AsyncRuntime, Instant};
 use tokio::sync::watch;
@@ -177,18 +177,18 @@ impl<E: Environment> MetaGroup<E> {
         }
     }
 
-    /// Publishes the wills whose brokers have gone, whenever this node leads. A slice waits until the last
-    /// one has passed, so that no queue on the way overflows.
+    /// Publishes the wills whose brokers have gone, whenever this node leads. A slice is committed while the
+    /// one before it is routed. No more are under way, so that no queue overflows.
     pub(crate) async fn publish_orphans(self) {
         let mut operation = Vec::new();
         let _ = Operation::Will(WillOperation::PublishOrphans).encode(&mut operation);
         while self.raft.metrics().borrow_watched().running_state.is_ok() {
             if self.sessions().has_orphaned_wills()
                 && self.raft.is_leader()
-                && let Ok(slice) = self.propose_sessions(self.now(), operation.clone().into()).await
+                && let next = self.propose_sessions(self.now(), operation.clone().into())
+                && let ((), Ok(slice)) = join(self.wills_passed(), next).await
             {
                 self.applied_here(slice.log_index).await;
-                self.wills_passed().await;
             } else {
                 E::Runtime::sleep(ORPHANS_PAUSE).await;
             }

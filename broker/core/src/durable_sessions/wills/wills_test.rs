@@ -4,6 +4,8 @@ use super::table::{STEP_LOOKS_MAX, STEP_WILLS_MAX};
 use super::*;
 use crate::durable_sessions::MessageForm;
 use crate::durable_sessions::testing::*;
+use crate::feed::FeedSpec;
+use crate::feeds::FeedOperation;
 use crate::types::QoS;
 
 const GONE: Operation<'_> = Operation::NodeGone { node: NodeId(7), start: 1 };
@@ -97,4 +99,19 @@ fn a_users_wills_are_found_and_erased() {
     batch.operations = machine.store.will_erasures(&ann).concat().into();
     assert_eq!(machine.apply(&batch).live, []);
     assert_eq!(["ann", "bob"].map(|id| machine.store.will_holding(id).is_some()), [false, true]);
+}
+
+#[test]
+fn a_dead_brokers_wills_reach_a_feed_once_and_under_their_clients_names() {
+    let mut machine = Machine::fleet(1);
+    let (name, filters) = ("presence".to_owned(), vec!["#".into()]);
+    let feed = FeedSpec { name, filters, messages_max: 9, bytes_max: 9_999, ..FeedSpec::default() };
+    machine.one(Operation::Feed(FeedOperation::Declare { serial: 1, feeds: vec![feed] }));
+    machine.keep_as("clean", Some("fleet"), 1);
+    for _ in 0..2 {
+        machine.run(&[GONE, Operation::Will(WillOperation::PublishOrphans)]);
+    }
+    let queued = machine.store.feeds().peek("presence", 0, 9).unwrap();
+    let wills = queued.iter().map(|it| (it.message.topic(), &*it.stamp.client_id));
+    assert_eq!(Vec::from_iter(wills), [("gone/d0000", "d0000"), ("will", "clean")]);
 }
