@@ -22,6 +22,7 @@ pub mod records;
 mod refusals;
 mod replier;
 pub mod storage;
+pub mod streams;
 pub mod threads;
 mod version;
 

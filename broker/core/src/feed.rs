@@ -123,7 +123,7 @@ pub enum Accepted {
     Yes,
     /// It has failed a schema for this reason, and is committed as diverted or flagged.
     Marked(String),
-    /// A schema or an extension has refused it for this reason, and nobody gets it.
+    /// A schema, an extension or a full stream has refused it for this reason, and nobody gets it.
     Refused(String),
     /// The named feed is full and has counted it as dropped. Or it found no room among the retained
     /// messages, or in any of the durable sessions that want it; other receivers have it.

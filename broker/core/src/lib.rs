@@ -23,6 +23,7 @@ pub mod session;
 mod slots;
 mod sorted;
 pub mod stored;
+pub mod streams;
 pub mod survey;
 pub mod suspicion;
 pub mod tap;

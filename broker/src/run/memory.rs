@@ -123,6 +123,9 @@ fn held(workers: &[WorkerHandle], kept: &HeldMemory) -> (u64, u64) {
     }
     let durable = kept.sessions.totals();
     let (messages, bytes) = kept.sessions.feeds().totals();
+    let (chunks, stream_bytes) = kept.sessions.streams().totals();
+    // A chunk's place in its stream costs as much as those of ten queued messages.
+    let (messages, bytes) = (messages + 10 * chunks, bytes + stream_bytes);
     let queued = kept.spill.memory_bytes(durable.messages + messages, durable.bytes + bytes);
     let replicated = kept.retained.totals().bytes + queued + durable.delayed_bytes;
     (of_workers + replicated + kept.sessions.will_totals().1, pressed)

@@ -26,6 +26,7 @@ pub use gate::{Gates, Judge};
 pub use member::Member;
 
 use super::meta::{MetaGroup, ProposeError};
+use super::streams::Streams;
 use super::{Environment, Process, WallClock};
 
 /// Bytes of operations that are proposed together. A longer one is proposed alone.
@@ -70,6 +71,12 @@ impl<E: Environment> Feeds<E> {
             checks_retained_source: false,
             gates: None,
         }
+    }
+
+    /// The streams of the same cluster.
+    #[must_use]
+    pub fn streams(&self) -> Streams<E> {
+        Streams::new(self.meta.clone(), self.clock)
     }
 
     /// Applies `retained.check_source`.
@@ -263,11 +270,12 @@ fn batches(operations: Vec<Operation<'_>>) -> Vec<Vec<u8>> {
     batches
 }
 
-const fn accepted(outcome: OperationOutcome) -> Accepted {
+fn accepted(outcome: OperationOutcome) -> Accepted {
     match outcome {
         OperationOutcome::Done => Accepted::Yes,
         OperationOutcome::Full => Accepted::Full,
         OperationOutcome::NoFeed => Accepted::NoFeed,
+        OperationOutcome::Refused => Accepted::Refused("stream of its topic: it is full".into()),
         _ => Accepted::Invalid,
     }
 }

@@ -19,6 +19,7 @@ mod network;
 mod proposal_stats;
 mod proposals;
 mod proposer;
+mod repair;
 mod restore;
 mod service;
 mod sessions;

@@ -4,7 +4,6 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_core::stored::{MessageLost, MessageStore};
 use broker_core::types::NodeId;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
@@ -45,6 +44,9 @@ pub(super) mod kind {
     pub(in crate::meta) const SEGMENT: u8 = APPEND + 10;
     /// Answered when the node's wills up to this index have reached its peers. Since feature level 7.
     pub(in crate::meta) const ROUTED: u8 = APPEND + 12;
+    /// The key of a stream's chunk, answered with its body, or with nothing if the peer's copy is
+    /// damaged too. Since feature level 8.
+    pub(in crate::meta) const CHUNK: u8 = APPEND + 13;
 }
 
 /// Content bytes of one part of a snapshot.
@@ -153,7 +155,7 @@ impl<E: Environment> Network<E> {
                     && let Err(source) = segment.check()
                 {
                     if source.raw_os_error().is_none() {
-                        segments.lost(&MessageLost { bytes: segment.range.bytes(), source });
+                        segments.suspect(segment.id);
                     }
                     return Err(io::ErrorKind::InvalidData.into());
                 }

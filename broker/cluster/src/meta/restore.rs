@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use broker_core::cluster_state::{SnapshotError, StateSnapshot};
@@ -12,6 +13,7 @@ use openraft::Membership;
 use super::MetaGroup;
 use super::layout::{Layout as _, LogIdForm, VoteForm};
 use super::membership::MembershipError;
+use super::repair::Repairs;
 use super::status::{MetaRole, MetaStatus};
 use super::type_config::{LogId, MemberNode, SnapshotMeta, StoredMembership, Vote};
 use crate::environment::{Environment, PeerLinks, SnapshotStorage};
@@ -89,6 +91,7 @@ impl<E: Environment> MetaGroup<E> {
     #[must_use]
     pub fn copy_state(&self) -> Option<StateCopy> {
         let (log_id, state) = self.machine.copy()?;
+        let state = state.with_repairs(Arc::new(Repairs(self.sessions())));
         Some(StateCopy { log_index: log_id.index, log_term: log_id.leader_id.term, state })
     }
 

@@ -95,6 +95,11 @@ impl<E: Environment> PeerHandler for RaftService<E> {
             let take = move || take_segment(&segments, &body);
             return spawn::<E>(async move { reply(replier, E::blocking(take).await) });
         }
+        if kind == kind::CHUNK {
+            let sessions = self.meta.sessions();
+            let serve = move || super::repair::serve_chunk(&sessions, &body);
+            return spawn::<E>(async move { reply(replier, E::blocking(serve).await) });
+        }
         let raft = self.raft.clone();
         if kind == kind::SNAPSHOT {
             let (incoming, log) = (Arc::clone(&self.incoming), self.log.clone());

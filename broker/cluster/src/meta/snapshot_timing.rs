@@ -31,6 +31,9 @@ const SESSION_BYTES: u64 = 256;
 const LINK_BYTES: u64 = 16;
 const RECORD_BYTES: u64 = 40;
 
+/// A stream's chunk takes as much of a snapshot as so many queued messages.
+const LINKS_PER_CHUNK: u64 = 4;
+
 /// What a log entry costs beside its bytes.
 const ENTRY_BYTES: u64 = 128;
 
@@ -113,13 +116,14 @@ pub(super) async fn make_snapshots<E: Environment>(
             (slowest, metrics.purged.map(|purged| purged.index))
         };
         let (fed_messages, fed_bytes) = sessions.feeds().totals();
-        let queued_bytes = sessions.queued_bytes() + fed_bytes;
+        let (chunks, stream_bytes) = sessions.streams().totals();
+        let queued_bytes = sessions.queued_bytes() + fed_bytes + stream_bytes;
         let facts = Facts {
             growth: machine.growth(),
             snapshot_entries: timing.snapshot_entries,
             log_bytes: log.bytes(),
             segment_bytes: stats.disk_bytes.load(Ordering::Relaxed),
-            queued_messages: sessions.queued_messages() + fed_messages,
+            queued_messages: sessions.queued_messages() + fed_messages + chunks * LINKS_PER_CHUNK,
             queued_bytes,
             queued_bytes_peak: queued_bytes.max(peak),
             is_disk_low: *is_low.borrow_and_update(),
@@ -147,6 +151,8 @@ pub(super) async fn make_snapshots<E: Environment>(
         if !is_due && !facts.growth.is_snapshot_being_made {
             pause = SNAPSHOT_CHECK;
             tokio::select! {
+                biased;
+                () = machine.segments.snapshot_asked() => {}
                 _ = metrics.changed() => {}
                 _ = is_low.changed() => {}
             }

@@ -17,6 +17,7 @@ use super::layout::decode;
 use super::log_store::LogStore;
 use super::network::NetworkFactory;
 use super::proposer::Proposer;
+use super::repair::repair_chunks;
 use super::service::{Heard, IncomingSnapshots, RaftService};
 use super::sessions::SessionProposer;
 use super::snapshot_timing::make_snapshots;
@@ -31,6 +32,7 @@ use crate::storage::{
     DataDirectory, GroupId, LogWriter, LogWriterStats, RecoveredGroup, RecoveryReport,
     SnapshotStore, SpillStore,
 };
+use crate::streams::loader::load_chunks;
 use crate::threads::Clock;
 
 /// Longest silence, in times of the longest election timeout, of a leader that counts as heard.
@@ -195,6 +197,18 @@ impl<E: Environment> MetaGroup<E> {
         self.links.serve(kinds, Arc::new(service));
     }
 
+    /// The task ends with consensus.
+    fn spawn_while_running(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let meta = self.clone();
+        spawn::<E>(async move {
+            tokio::select! {
+                biased;
+                _ = meta.failure() => {}
+                () = task => {}
+            }
+        });
+    }
+
     fn spawn_upkeep(&self, timing: &MetaTiming, clock: E::Clock) {
         let (raft, machine) = (&self.raft, &self.machine);
         spawn::<E>(finish_joint(raft.clone()));
@@ -202,6 +216,8 @@ impl<E: Environment> MetaGroup<E> {
         let (log, writer) = (self.log.clone(), self.writer.clone());
         spawn::<E>(make_snapshots(raft.clone(), machine.clone(), log, writer, *timing));
         spawn::<E>(follow_disk(self.clone()));
+        self.spawn_while_running(load_chunks::<E>(self.sessions()));
+        self.spawn_while_running(repair_chunks(self.clone()));
         spawn::<E>(expire_retained(
             raft.clone(),
             clock,

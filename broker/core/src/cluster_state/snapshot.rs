@@ -12,6 +12,7 @@
 //! Version 5 is for a node's own disk, from level 7 on. Its queues have links to messages in segments.
 //! A backup contains its messages, and stays version 4.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
@@ -28,6 +29,7 @@ use super::secret::{CLUSTER_SECRET_BYTES, ClusterSecret};
 use crate::durable_sessions::{Garbage, PreparedSessions, SessionStore, SessionsSnapshot};
 use crate::retained::RetainedMessage;
 use crate::stored::{Block, FileRange, RangeReader, Sink, Source};
+use crate::streams::AwaitRepair;
 
 /// Newest version of the layout.
 const VERSION: u8 = 5;
@@ -143,6 +145,18 @@ impl StateSnapshot {
     /// `Write`: `out` fails, or a message can't be read.
     pub fn write(&self, out: &mut dyn io::Write) -> Result<(), SnapshotError> {
         self.write_to(&mut Sink::new(out)).map_err(|source| SnapshotError::Write { source })
+    }
+
+    /// Has [`Self::write`] wait for a peer's copy where a stream is damaged.
+    #[must_use]
+    pub fn with_repairs(mut self, repairs: Arc<dyn AwaitRepair>) -> Self {
+        self.sessions.streams.repairs = Some(repairs);
+        self
+    }
+
+    /// Reads what streams have in these segments. No later snapshot links to the damaged chunks.
+    pub fn check_streams(&self, segments: &BTreeSet<u64>) {
+        self.sessions.streams.check(segments);
     }
 
     /// Whether [`Self::write_local`] writes links in place of messages.

@@ -124,6 +124,7 @@ impl<'a> Applying<'a> {
         self.control.work.total += outcomes.len() as u64 * MESSAGE;
         self.control.wake_keeper();
         self.store.publish_totals(&self.control);
+        self.store.streams().end_batch();
         self.control.woken.drain(..).for_each(std::task::Waker::wake);
         if let Some(proposer) = self.control.proposers.get_mut(&self.origin.node) {
             proposer.outcomes.insert(self.origin.seq, outcomes);
@@ -164,6 +165,7 @@ impl<'a> Applying<'a> {
             Operation::PublishStamped(form) => self.publish_stamped(form),
             Operation::PublishKeyed(form) => self.publish_keyed(&form),
             Operation::Feed(operation) => self.change_feeds(operation),
+            Operation::Stream(operation) => self.change_streams(operation),
             Operation::PublishAnywhere { publisher, served, groups, is_retained, message } => {
                 let receivers = Receivers { shards: ALL_SHARDS, groups, served: Some(&served) };
                 self.publish(publisher, receivers, is_retained, message, None)

@@ -114,4 +114,6 @@ pub enum OperationOutcome {
     NoFeed,
     /// The message's idempotency key keeps it from being published. Since feature level 8.
     Key(super::KeyOutcome),
+    /// A stream has no room for the message, and the state keeps it for nobody. Since feature level 8.
+    Refused,
 }

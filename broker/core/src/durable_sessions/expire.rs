@@ -1,5 +1,5 @@
 //! What is due, by the clock of whoever proposes to look: broadcasts, sweeps, delayed wills and
-//! messages, and Session Expiry.
+//! messages, Session Expiry, and the retention of streams.
 
 use super::apply::Applying;
 use super::batch::OperationOutcome;
@@ -11,6 +11,7 @@ use crate::types::Millis;
 
 impl Applying<'_> {
     pub(super) fn expire(&mut self, sessions_max: u32) -> OperationOutcome {
+        self.store.streams().trim(self.now);
         let has_both = !self.control.broadcasts.is_empty() && !self.control.sweeps.is_empty();
         let share = self.store.slice() / (1 + u64::from(has_both));
         self.spread(share);

@@ -6,7 +6,7 @@ use super::apply::Applying;
 use super::{BatchOrigin, MessageForm, OperationOutcome, SessionHolder};
 use crate::feed::{FeedSpec, Stamp};
 use crate::feeds::queue::{Feed, Member};
-use crate::feeds::{FeedOperation, NUMBERS_PER_MILLI, envelope};
+use crate::feeds::{FeedOperation, envelope};
 
 impl Applying<'_> {
     pub(super) fn change_feeds(&mut self, operation: FeedOperation<'_>) -> OperationOutcome {
@@ -43,8 +43,14 @@ impl Applying<'_> {
         }
     }
 
-    /// Queues a message in the feeds that match its topic. False if none keeps it.
-    pub(super) fn offer(&mut self, topic: &str, message: MessageForm<'_>, stamp: Stamp) -> bool {
+    /// Gives a message to the streams and feeds that match its topic. False if none keeps it.
+    pub(super) fn offer(
+        &mut self,
+        topic: &str,
+        message: MessageForm<'_>,
+        mut stamp: Stamp,
+    ) -> bool {
+        let is_stored = self.append(topic, message, &mut stamp);
         let mut positions = Vec::new();
         self.store.feeds().for_each_match(topic, |position| positions.push(*position));
         positions.sort_unstable();
@@ -54,7 +60,7 @@ impl Applying<'_> {
             let own = state.position(own).filter(|own| state.feeds[*own].head.spec.skips_own);
             positions.retain(|position| Some(*position) != own);
         }
-        !positions.is_empty() && self.enqueue(&positions, message, stamp)
+        (!positions.is_empty() && self.enqueue(&positions, message, stamp)) || is_stored
     }
 
     /// Ends the memberships of processes that have gone.
@@ -127,9 +133,7 @@ impl Applying<'_> {
     /// Numbers a message, and stores it once for all these feeds. False if none keeps it.
     fn enqueue(&mut self, positions: &[usize], message: MessageForm<'_>, mut stamp: Stamp) -> bool {
         let mut state = self.store.feeds().state();
-        let by_time = self.now.0.saturating_mul(NUMBERS_PER_MILLI);
-        state.last_number = by_time.max(state.last_number.saturating_add(1));
-        let (number, node) = (state.last_number, self.origin.node);
+        let (number, node) = (state.next_number(self.now), self.origin.node);
         if stamp.id == 0 {
             (stamp.id, stamp.node) = (number, node);
         }

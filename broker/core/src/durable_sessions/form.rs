@@ -10,11 +10,11 @@ use crate::types::{Millis, QoS};
 /// A message as it stands in an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MessageForm<'a> {
-    qos: QoS,
-    retain: bool,
-    expires_at: Millis,
+    pub(crate) qos: QoS,
+    pub(crate) retain: bool,
+    pub(crate) expires_at: Millis,
     #[serde(borrow, serialize_with = "write_bytes", deserialize_with = "read_bytes")]
-    frame: &'a [u8],
+    pub(crate) frame: &'a [u8],
 }
 
 fn write_bytes<S: Serializer>(bytes: &&[u8], serializer: S) -> Result<S::Ok, S::Error> {

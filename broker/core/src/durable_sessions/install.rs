@@ -11,6 +11,7 @@ use super::table::Records;
 use super::wills::Wills;
 use super::work::Garbage;
 use crate::feeds::FeedsState;
+use crate::streams::StreamsState;
 
 /// The sessions of a snapshot, with all that follows from them.
 #[derive(Debug)]
@@ -19,6 +20,7 @@ pub(crate) struct PreparedSessions {
     shards: Vec<Shard>,
     index: Index,
     feeds: FeedsState,
+    streams: StreamsState,
     wills: Wills,
 }
 
@@ -28,7 +30,7 @@ impl PreparedSessions {
         mut control: Control,
         records: Records,
         turns: Turns,
-        feeds: FeedsState,
+        (feeds, streams): (FeedsState, StreamsState),
         wills: Wills,
     ) -> Self {
         let (mut index, mut shards) = (Index::new(seed), Vec::new());
@@ -47,7 +49,7 @@ impl PreparedSessions {
                 group.last = Some(last);
             }
         }
-        Self { control, shards, index, feeds, wills }
+        Self { control, shards, index, feeds, streams, wills }
     }
 }
 
@@ -55,7 +57,8 @@ impl SessionStore {
     /// Replaces everything, and returns the earlier state. Whoever asks for routes meanwhile gets
     /// those of before.
     pub(crate) fn swap(&self, prepared: PreparedSessions) -> Garbage {
-        let PreparedSessions { mut control, mut shards, mut index, feeds, mut wills } = prepared;
+        let PreparedSessions { mut control, mut shards, mut index, feeds, streams, mut wills } =
+            prepared;
         let mut current = self.control();
         let SessionTotals { operations, full, expired, .. } = current.totals;
         control.totals = SessionTotals { operations, full, expired, ..control.totals };
@@ -69,6 +72,7 @@ impl SessionStore {
         self.index_changed();
         drop(current);
         control.judge.take().into_iter().chain(control.keeper.take()).for_each(Waker::wake);
-        Box::new((control, shards, index, wills, self.feeds().replace(feeds)))
+        let streams = self.streams().replace(streams, self.feeds());
+        Box::new((control, shards, index, wills, streams, self.feeds().replace(feeds)))
     }
 }

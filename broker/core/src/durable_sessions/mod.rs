@@ -40,6 +40,7 @@ mod remnant;
 mod sessions;
 mod snapshot;
 pub(crate) mod store;
+mod streaming;
 mod survey;
 mod sweep;
 mod table;

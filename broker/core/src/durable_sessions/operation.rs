@@ -337,6 +337,8 @@ pub enum Operation<'a> {
     Will(#[serde(borrow)] super::WillOperation<'a>),
     /// A message for everybody, unless its key is known. With [`Feature::IdempotencyKeys`].
     PublishKeyed(#[serde(borrow)] super::KeyedForm<'a>),
+    /// A change of streams. With [`Feature::Streams`].
+    Stream(#[serde(borrow)] crate::streams::StreamOperation<'a>),
 }
 
 /// A message of QoS 1 or 2 for sessions and feeds. One commit gives it to both.

@@ -15,6 +15,7 @@ use super::{SHARDS, SessionKey};
 use crate::person::{Found, STEP_WORK, has_topic, is_user};
 use crate::session::UserHash;
 use crate::stored::MessageLost;
+use crate::streams::STREAMS_SHARD;
 use crate::types::QoS;
 
 /// Bytes of messages that one step reads.
@@ -27,7 +28,7 @@ pub struct QueueSearch {
     pub found: Found,
     /// Encoded operations that remove them.
     pub withdrawals: Vec<u8>,
-    /// `None` after the last shard and the feeds.
+    /// `None` after the last shard, the feeds and the streams.
     pub next: Option<PersonStep>,
 }
 
@@ -76,8 +77,15 @@ impl SessionStore {
         client_id: &str,
         seq: u64,
     ) -> Result<QueueSearch, MessageLost> {
-        if number >= SHARDS {
-            return self.feeds().search(person, client_id, seq);
+        if number >= STREAMS_SHARD {
+            return self.streams().search(person, client_id, seq);
+        }
+        if number == SHARDS {
+            let mut search = self.feeds().search(person, client_id, seq)?;
+            if !self.streams().is_empty() {
+                search.next.get_or_insert(PersonStep::Queues(STREAMS_SHARD, String::new(), 0));
+            }
+            return Ok(search);
         }
         let mut search = QueueSearch::default();
         let (mut key, mut seq, mut work, mut bytes) = (client_id.to_owned(), seq, 0, 0);

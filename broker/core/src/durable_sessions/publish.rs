@@ -57,7 +57,7 @@ impl Applying<'_> {
         self.publish(publisher, receivers, is_retained, message, Some(stamp))
     }
 
-    /// Puts a message into the queues of its receivers, and with a stamp into those of feeds.
+    /// Puts a message into the queues of its receivers, and with a stamp into feeds and streams.
     pub(super) fn publish(
         &mut self,
         publisher: Option<PublisherForm<'_>>,
@@ -70,6 +70,9 @@ impl Applying<'_> {
             return outcome;
         }
         let Some(topic) = form.topic() else { return OperationOutcome::Malformed };
+        if stamp.as_ref().is_some_and(|stamp| self.is_refused_by_stream(topic, form, stamp)) {
+            return OperationOutcome::Refused;
+        }
         let is_for_feeds_only =
             stamp.is_some() && !is_retained && receivers.shards == 0 && receivers.groups.is_empty();
         let is_fed = stamp.is_some_and(|stamp| self.offer(topic, form, stamp));
@@ -396,6 +399,9 @@ impl Applying<'_> {
     ) -> OperationOutcome {
         let is_open = |topic: &&str| !self.is_reserved(topic) && !topic.starts_with(EVENTS_PREFIX);
         let Some(topic) = form.topic().filter(is_open) else { return OperationOutcome::Malformed };
+        if form.qos != QoS::AtMostOnce && self.is_refused_by_stream(topic, form, &stamp) {
+            return OperationOutcome::Refused;
+        }
         // No client has U+0000 in its identifier, so No Local holds this message back from nobody.
         let client_id = ClientId::new(&format!("\0{}", stamp.client_id));
         self.offer(topic, form, stamp);

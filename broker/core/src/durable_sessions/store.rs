@@ -15,6 +15,7 @@ use crate::cluster_state::Feature;
 use crate::feeds::FeedStore;
 use crate::session::{Since, SubscriptionState};
 use crate::stored::{Cache, MessageStore};
+use crate::streams::StreamStore;
 use crate::topic::is_shared;
 use crate::types::{Millis, NodeId, PacketId, QoS};
 
@@ -54,6 +55,7 @@ pub struct SessionStore {
     pub(super) unreachable: Mutex<Vec<NodeId>>,
     pub(super) will_keeping: Mutex<super::WillKeeping>,
     feeds: FeedStore,
+    streams: StreamStore,
     messages: Arc<dyn MessageStore>,
     is_disk_low: AtomicBool,
     is_traced: AtomicBool,
@@ -99,6 +101,7 @@ impl SessionStore {
             unreachable: Mutex::default(),
             will_keeping: Mutex::default(),
             feeds: FeedStore::default(),
+            streams: StreamStore::default(),
             messages,
             is_disk_low: AtomicBool::default(),
             is_traced: AtomicBool::default(),
@@ -111,6 +114,12 @@ impl SessionStore {
     #[must_use]
     pub const fn feeds(&self) -> &FeedStore {
         &self.feeds
+    }
+
+    /// The streams.
+    #[must_use]
+    pub const fn streams(&self) -> &StreamStore {
+        &self.streams
     }
 
     /// Who keeps the queued messages.
@@ -293,7 +302,12 @@ impl SessionStore {
             return Some(Millis(0));
         }
         let keys = self.control().keys.next_due();
-        let due = self.shards.iter().filter_map(|shard| lock(shard).next_due()).chain(keys);
+        let due = self
+            .shards
+            .iter()
+            .filter_map(|shard| lock(shard).next_due())
+            .chain(self.streams.next_due())
+            .chain(keys);
         due.chain(self.control().delayed.next()).min()
     }
 

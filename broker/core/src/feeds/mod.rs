@@ -12,7 +12,7 @@ mod read;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::task::Waker;
 
 pub use operation::{FeedFill, FeedOperation};
@@ -49,6 +49,13 @@ impl FeedsState {
         self.feeds.is_sorted_by(|a, b| a.head.spec.name < b.head.spec.name).then_some(self)
     }
 
+    /// The number of a new message of a feed or a stream.
+    pub(crate) fn next_number(&mut self, now: Millis) -> u64 {
+        let by_time = now.0.saturating_mul(NUMBERS_PER_MILLI);
+        self.last_number = by_time.max(self.last_number.saturating_add(1));
+        self.last_number
+    }
+
     pub(crate) fn position(&self, name: &str) -> Option<usize> {
         self.feeds.binary_search_by(|feed| feed.head.spec.name.as_str().cmp(name)).ok()
     }
@@ -73,22 +80,36 @@ struct FeedIndex {
     filters: Option<FilterTrie<usize>>,
     /// The name at each position.
     names: Vec<String>,
+    /// The filters of streams, whose messages enter the log as those of feeds do.
+    streams: Option<Arc<FilterTrie<usize>>>,
     changes: u64,
 }
 
 impl FeedStore {
-    /// 0 without feeds. Otherwise it differs after each change of their filters.
+    /// 0 without feeds and streams. Otherwise it differs after each change of their filters.
     #[inline]
     #[must_use]
     pub fn version(&self) -> u64 {
         self.version.load(Ordering::Acquire)
     }
 
-    /// Whether a filter of any feed matches the topic.
+    /// Whether a filter of any feed or stream matches the topic.
     #[must_use]
     pub fn want(&self, topic: &str) -> bool {
         let mut is_wanted = false;
         self.for_each_match(topic, |_| is_wanted = true);
+        is_wanted || self.is_streamed(topic)
+    }
+
+    /// Whether a filter of any stream matches the topic.
+    pub(crate) fn is_streamed(&self, topic: &str) -> bool {
+        let mut is_wanted = false;
+        if self.version() != 0
+            && let Some(filters) =
+                &self.index.read().unwrap_or_else(PoisonError::into_inner).streams
+        {
+            filters.for_each_match(topic, |_| is_wanted = true);
+        }
         is_wanted
     }
 
@@ -175,10 +196,20 @@ impl FeedStore {
             let filters = filters.get_or_insert_with(FilterTrie::new);
             feed.head.spec.filters.iter().for_each(|filter| filters.insert(filter, position));
         }
-        let mut index = self.index.write().unwrap_or_else(PoisonError::into_inner);
         let names = state.feeds.iter().map(|feed| feed.head.spec.name.clone()).collect();
-        *index = FeedIndex { filters, names, changes: index.changes + 1 };
-        let version = if state.feeds.is_empty() { 0 } else { index.changes };
+        self.change_index(|index| (index.filters, index.names) = (filters, names));
+    }
+
+    pub(crate) fn index_streams(&self, filters: Option<Arc<FilterTrie<usize>>>) {
+        self.change_index(|index| index.streams = filters);
+    }
+
+    fn change_index(&self, change: impl FnOnce(&mut FeedIndex)) {
+        let mut index = self.index.write().unwrap_or_else(PoisonError::into_inner);
+        change(&mut index);
+        index.changes += 1;
+        let is_empty = index.names.is_empty() && index.streams.is_none();
+        let version = if is_empty { 0 } else { index.changes };
         self.version.store(version, Ordering::Release);
     }
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use super::block::{Block, Bodies, Content, InFile};
 use super::range::{FileRange, ReadAt};
-use super::record::{MESSAGE_HEADER_BYTES, append, decode, decode_head};
+use super::record::{MESSAGE_HEADER_BYTES, append, check_records, decode, decode_head};
 use super::slots::Slots;
 use crate::router::Message;
 use crate::types::{Millis, QoS};
@@ -54,6 +54,20 @@ impl Block {
         Ok(Self::new(Slots::from_form(form), Bodies::File(InFile { file, offset, table_bytes })))
     }
 
+    /// Stands in for a block that can't be opened. Links into it lead nowhere.
+    #[must_use]
+    pub fn missing() -> Arc<Self> {
+        Self::in_memory(Arc::default())
+    }
+
+    /// Reads the messages that are held now, of a block in a file.
+    ///
+    /// # Errors
+    /// The file can't be read. `InvalidData` if one of them is damaged.
+    pub fn check(&self) -> io::Result<()> {
+        check_records(&self.extent()?.bytes.into()).map_err(|_| io::ErrorKind::InvalidData.into())
+    }
+
     /// `None` unless it lies in a segment.
     #[must_use]
     pub fn placement(&self) -> Option<Placement> {
@@ -95,7 +109,7 @@ impl Block {
         messages.iter().for_each(|message| append(message, &mut bytes));
         if let Some(InFile { file, offset, .. }) = place {
             // Records keep their checksums, so a copy hides no damage.
-            let mut records = vec![0; slots.end() as usize];
+            let mut records = vec![0; positions.last().map_or(0, |at| slots.span(*at).end)];
             file.read_exact_at(&mut records, offset)?;
             positions.iter().for_each(|at| bytes.extend_from_slice(&records[slots.span(*at)]));
         }

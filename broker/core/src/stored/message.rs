@@ -20,6 +20,13 @@ pub struct MessageLost {
     pub source: io::Error,
 }
 
+/// Whether a read failed because of what a file holds or lacks. An error of the system, such as a lack
+/// of rights, says nothing about a file that exists.
+#[must_use]
+pub fn is_damage(error: &io::Error) -> bool {
+    error.raw_os_error().is_none() || error.kind() == io::ErrorKind::NotFound
+}
+
 /// The same for all holders of one message, whatever it says.
 pub(crate) type MessageKey = (usize, u16);
 
@@ -100,6 +107,19 @@ impl<Tag> StoredMessage<Tag> {
 
     pub(crate) fn key(&self) -> MessageKey {
         (Arc::as_ptr(&self.block).addr(), self.number)
+    }
+
+    /// The segment that it lies in.
+    pub(crate) fn segment(&self) -> Option<u64> {
+        self.block.placement().map(|placement| placement.segment)
+    }
+
+    /// The message, unless it is in a file.
+    pub(crate) fn in_memory(&self) -> Option<Arc<Message>> {
+        self.with(|content, position| match &content.bodies {
+            Bodies::Memory(memory) => memory.messages[position].clone(),
+            Bodies::File(_) => None,
+        })
     }
 
     /// The message. Reads the file where it is in one.

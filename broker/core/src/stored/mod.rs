@@ -21,7 +21,7 @@ pub use block::Block;
 pub use cache::Cache;
 pub use extent::{Extent, Placement};
 pub(crate) use message::MessageKey;
-pub use message::{MessageLost, StoredMessage};
+pub use message::{MessageLost, StoredMessage, is_damage};
 pub use range::{FileRange, RangeReader, ReadAt};
 pub use record::check_records;
 pub(crate) use sink::{Link, Sink};

@@ -9,6 +9,7 @@ use foldhash::fast::FixedState;
 use serde::{Deserialize, Serialize};
 
 use super::{Block, StoredMessage};
+use crate::router::Message;
 
 /// Most items in one part of a list. A shorter part ends the list.
 pub(super) const LIST_PART: usize = 4_096;
@@ -83,6 +84,13 @@ impl<'a> Sink<'a> {
         self.link(message);
         self.scratch.clear();
         message.append_record(&mut self.scratch).map_err(io::Error::other)?;
+        self.out.write_all(&self.scratch)
+    }
+
+    /// The same for a message in memory.
+    pub(crate) fn put_loaded(&mut self, message: &Message) -> io::Result<()> {
+        self.scratch.clear();
+        super::record::append(message, &mut self.scratch);
         self.out.write_all(&self.scratch)
     }
 

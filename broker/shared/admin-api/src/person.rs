@@ -107,6 +107,8 @@ pub enum MessagePlace {
     Delayed,
     /// The retained messages.
     Retained,
+    /// A stream.
+    Stream,
 }
 
 /// One page of an export.

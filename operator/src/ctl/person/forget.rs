@@ -127,6 +127,7 @@ async fn holdings(
         let label = match place {
             MessagePlace::Queued => "messages queued for the user",
             MessagePlace::QueuedForOthers => "messages queued for others",
+            MessagePlace::Stream => "messages in streams",
             MessagePlace::Will => "wills",
             MessagePlace::Delayed => "delayed messages",
             MessagePlace::Retained => "retained messages",

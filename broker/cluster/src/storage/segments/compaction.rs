@@ -2,6 +2,10 @@
 
 use std::collections::BTreeSet;
 
+/// Sparse segments stay while they are less than this part of all. The oldest segment of a long stream
+/// is often sparse, and empties itself.
+const SPARSE_SHARE: u64 = 16;
+
 /// A segment as a snapshot finds it.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Usage {
@@ -19,8 +23,11 @@ pub(super) fn budget(bytes: u64, segment_bytes: u64) -> u64 {
 
 /// The segments to empty now, the cheapest first, and whether others wait for the next snapshot.
 pub(super) fn choose(mut all: Vec<Usage>, segment_bytes: u64) -> (BTreeSet<u64>, bool) {
-    let budget = budget(all.iter().map(|one| one.bytes).sum(), segment_bytes);
+    let bytes = all.iter().map(|one| one.bytes).sum();
+    let budget = budget(bytes, segment_bytes);
     all.retain(|one| one.alive * 2 < one.bytes || one.is_tainted);
+    let pinned: u64 = all.iter().filter(|one| one.alive > 0).map(|one| one.bytes).sum();
+    all.retain(|one| pinned * SPARSE_SHARE >= bytes || one.alive == 0 || one.is_tainted);
     all.sort_by_key(|one| one.alive);
     let mut copied = 0;
     let fits = |one: &&Usage| {
@@ -40,6 +47,12 @@ mod tests {
         let usage = |(id, &alive)| Usage { id, bytes: 100, alive, is_tainted };
         let (chosen, has_more) = choose((0..).zip(alive).map(usage).collect(), 100);
         (chosen.into_iter().collect(), has_more)
+    }
+
+    #[test]
+    fn the_oldest_segment_of_a_long_stream_is_not_copied() {
+        let alive = [&[0, 30][..], &[100; 20]].concat();
+        assert_eq!(chosen(&alive, false), (vec![0], false));
     }
 
     #[test]

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use broker_core::cluster_state::StateSnapshot;
-use broker_core::stored::{Block, FileRange, Placement};
+use broker_core::stored::{Block, FileRange, Placement, is_damage};
 use broker_process::sync::lock;
 use serde::{Deserialize, Serialize};
 
@@ -63,8 +63,16 @@ impl Segments {
         moment: Moment,
         mut file: Box<dyn NewSnapshot>,
     ) -> io::Result<SnapshotContent> {
+        self.is_snapshot_asked.store(false, Relaxed);
+        let mut suspects = std::mem::take(&mut *lock(&self.suspects));
+        if !suspects.is_empty() {
+            lock(&self.table).active.take_if(|active| suspects.contains(active));
+            state.check_streams(&suspects);
+        }
         let blocks = state.write_local(&mut file)?;
-        let (sparse, has_more) = self.sparse(&blocks, moment);
+        self.check_blocks(&blocks, &mut suspects);
+        let (mut sparse, has_more) = self.sparse(&blocks, moment);
+        sparse.append(&mut suspects);
         // This also frees an earlier snapshot that messages are read from.
         let is_outside = |block: &Block| {
             block.placement().is_none() && (state.has_links() || !block.is_in_memory())
@@ -113,8 +121,11 @@ impl Segments {
     ) -> io::Result<()> {
         for block in blocks {
             let mut table = lock(&self.table);
-            if is_meant(block) {
-                table.take_block(block, self.segment_bytes)?;
+            if is_meant(block)
+                && let Err(error) = table.take_block(block, self.segment_bytes)
+            {
+                let is_unreadable = |_: &Placement| block.check().is_err_and(|it| is_damage(&it));
+                self.suspect(block.placement().filter(is_unreadable).ok_or(error)?.segment);
             }
         }
         Ok(())
@@ -156,7 +167,7 @@ impl Segments {
     pub fn recover(&self, content: SnapshotContent) -> io::Result<SnapshotContent> {
         let Some((listing, _)) = Listing::read(content.range())? else { return Ok(content) };
         for (id, bytes) in listing.segments {
-            lock(&self.table).adopt(id, bytes).map_err(|error| as_damage(error, id, bytes))?;
+            lock(&self.table).adopt(id, bytes)?;
         }
         let content = self.complete(content)?;
         self.commit(&content)?;
@@ -171,13 +182,22 @@ impl Segments {
         let Some((listing, state)) = Listing::read(content.range())? else {
             return StateSnapshot::read(content.range()).map_err(io::Error::other);
         };
+        let mut damage = None;
         let open = |&(id, offset): &(u64, u64)| {
-            let file = Arc::clone(&lock(&self.table).row(id).segment);
             let bytes = listing.segments.get(&id).copied().unwrap_or(0);
-            Block::open(file, bytes, offset).map_err(|error| as_damage(error, id, offset))
+            match self.open_block(id, bytes, offset) {
+                Err(error) if is_damage(&error) => {
+                    damage.get_or_insert(SegmentDamaged { id, offset });
+                    self.suspect(id);
+                    Ok(Block::missing())
+                }
+                opened => opened,
+            }
         };
         let blocks: Vec<_> = listing.blocks.iter().map(open).collect::<io::Result<_>>()?;
-        StateSnapshot::read_linked(&state, &blocks).map_err(io::Error::other)
+        // Streams can do without a block, and queues can't.
+        StateSnapshot::read_linked(&state, &blocks)
+            .map_err(|error| damage.map_or_else(|| io::Error::other(error), io::Error::other))
     }
 
     /// Puts a complete snapshot in the place of the one before.
@@ -197,9 +217,8 @@ fn had_room(result: io::Result<()>) -> io::Result<bool> {
     result.map(|()| true).or_else(|error| if is_full(&error) { Ok(false) } else { Err(error) })
 }
 
-/// An error of the system, such as a lack of rights, says nothing about a file that exists.
 pub(super) fn as_damage(error: io::Error, id: u64, offset: u64) -> io::Error {
-    match error.raw_os_error().is_none() || error.kind() == io::ErrorKind::NotFound {
+    match is_damage(&error) {
         true => io::Error::other(SegmentDamaged { id, offset }),
         false => error,
     }

@@ -5,11 +5,13 @@
 //! to that list, and applies the log again.
 
 mod compaction;
+mod damage;
 mod files;
 mod listing;
 mod spill;
 mod table;
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -20,7 +22,7 @@ use broker_core::stored::{
     Cache, FileRange, MessageLost, MessageStore, StoredMessage, check_records,
 };
 use broker_process::sync::lock;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 pub use files::SegmentFiles;
 pub use listing::Moment;
@@ -73,6 +75,10 @@ pub struct Segments {
     stats: Arc<SpillStats>,
     erasures: AtomicU64,
     is_compacting: AtomicBool,
+    /// The segments that the next snapshot checks and empties.
+    suspects: Mutex<BTreeSet<u64>>,
+    is_snapshot_asked: AtomicBool,
+    asked: Notify,
     lost: watch::Sender<Option<String>>,
 }
 
@@ -86,8 +92,21 @@ impl Segments {
             table.row(id);
         }
         let (cache, table) = (Cache::new(Arc::clone(&stats.cached_bytes)), Mutex::new(table));
-        let (erasures, is_compacting, lost) = Default::default();
-        Ok(Self { cache, files, table, segment_bytes, stats, erasures, is_compacting, lost })
+        let (erasures, is_compacting, suspects, is_snapshot_asked, asked, lost) =
+            Default::default();
+        Ok(Self {
+            cache,
+            files,
+            table,
+            segment_bytes,
+            stats,
+            erasures,
+            is_compacting,
+            suspects,
+            is_snapshot_asked,
+            asked,
+            lost,
+        })
     }
 
     /// What is kept where.
@@ -115,6 +134,9 @@ impl Segments {
     /// Takes bytes of a peer's segment, if they are the next ones. Says how many this node has.
     pub fn receive(&self, id: u64, offset: u64, bytes: &[u8]) -> io::Result<u64> {
         let mut table = lock(&self.table);
+        if table.row(id).is_short {
+            return Err(io::Error::other(format!("segment {id:016x} is being replaced")));
+        }
         table.row(id).is_awaited = true;
         if offset == table.row(id).bytes && !bytes.is_empty() {
             table.append(id, bytes)?;
@@ -129,10 +151,10 @@ impl Segments {
         self.stats.cached_bytes.load(Relaxed) + copied
     }
 
-    /// Whether the last snapshot left segments for the next one to compact.
+    /// Whether segments wait for the next snapshot, to be compacted or repaired.
     #[must_use]
     pub fn is_compacting(&self) -> bool {
-        self.is_compacting.load(Relaxed)
+        self.is_compacting.load(Relaxed) || self.is_snapshot_asked.load(Relaxed)
     }
 
     /// Waits until a message can't be read back, and says why. The broker must then stop. Cancel-safe.

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use broker_core::stored::{Block, ReadAt};
+use broker_core::stored::{Block, ReadAt, is_damage};
 
 use super::files::SegmentFiles;
 use super::{Listed, SpillStats};
@@ -42,6 +42,8 @@ pub(super) struct Row {
     pub(super) is_tainted: bool,
     /// A peer's snapshot that is on its way needs it.
     pub(super) is_awaited: bool,
+    /// The start found its file missing, or shorter than the snapshot says.
+    pub(super) is_short: bool,
 }
 
 #[derive(Debug)]
@@ -86,15 +88,19 @@ impl Table {
                 begun_at: None,
                 is_tainted: false,
                 is_awaited: false,
+                is_short: false,
             }
         })
     }
 
     /// Takes over what an earlier process made durable.
     pub(super) fn adopt(&mut self, id: u64, bytes: u64) -> io::Result<()> {
-        self.files.cut(id, bytes)?;
+        let is_short = match self.files.cut(id, bytes) {
+            Err(error) if !is_damage(&error) => return Err(error),
+            cut => cut.is_err(),
+        };
         let row = self.row(id);
-        (row.bytes, row.synced) = (bytes, bytes);
+        (row.bytes, row.synced, row.is_short) = (bytes, bytes, is_short);
         self.stats.disk_bytes.fetch_add(bytes, Relaxed);
         Ok(())
     }

@@ -59,3 +59,12 @@ pub(super) fn read(reader: &mut RangeReader<'_>, source: &mut Source<'_>) -> Opt
     }
     FeedsState { serial, site, last_number, feeds }.checked()
 }
+
+/// How far each feed has been filled from a stream. It follows the streams.
+pub(super) fn write_places(state: &FeedsState, sink: &mut Sink<'_>) -> io::Result<()> {
+    state.feeds.iter().try_for_each(|feed| sink.put_part(&feed.place))
+}
+
+pub(super) fn read_places(state: &mut FeedsState, reader: &mut RangeReader<'_>) -> Option<()> {
+    state.feeds.iter_mut().try_for_each(|feed| reader.take_part().map(|place| feed.place = place))
+}

@@ -7,7 +7,7 @@
 //! Behind the sessions stand the delayed messages: `[u64 last number][u64 messages]`, then per
 //! message `[u32 length][message]`. What has a length in front is postcard. From feature level 5 on, the
 //! feeds follow (`feeds.rs`), and from level 7 on `[u32 length][broadcasts][u32 length][sweeps]` and the
-//! kept wills (`wills/table.rs`).
+//! kept wills (`wills/table.rs`). Level 8 adds the streams (`streams/snapshot.rs`).
 //! From level 8 on, `[u32 length][idempotency keys]` stands before the wills.
 //!
 //! With links, a session has no messages in front and an empty queue. Its queue follows it (`linked.rs`).
@@ -30,6 +30,7 @@ use super::store::SessionStore;
 use super::sweep::Sweeps;
 use super::table::Records;
 use crate::feeds::FeedsState;
+use crate::streams::StreamsState;
 
 use form::ControlForm;
 pub use plain::PlainSession;
@@ -44,6 +45,7 @@ pub struct SessionsSnapshot {
     broadcasts: Broadcasts,
     sweeps: Sweeps,
     feeds: FeedsState,
+    pub(crate) streams: StreamsState,
     wills: super::wills::Wills,
 }
 
@@ -72,6 +74,7 @@ impl SessionStore {
             broadcasts,
             sweeps: control.sweeps.clone(),
             feeds,
+            streams: self.streams().snapshot(),
             wills: self.wills().clone(),
         }
     }
@@ -89,7 +92,7 @@ impl SessionStore {
             keys: snapshot.keys,
             ..Control::default()
         };
-        PreparedSessions::new(self.seed, control, records, turns, feeds, wills)
+        PreparedSessions::new(self.seed, control, records, turns, (feeds, snapshot.streams), wills)
     }
 
     /// Replaces everything by a snapshot's.

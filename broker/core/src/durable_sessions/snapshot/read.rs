@@ -47,7 +47,7 @@ impl SessionsSnapshot {
             held.push(reader.take_part()?);
         }
         let delayed = Delayed::from_parts(last, held);
-        let feeds = match Feature::Feeds.is_in(feature_level) {
+        let mut feeds = match Feature::Feeds.is_in(feature_level) {
             true => super::feeds::read(reader, source)?,
             false => Default::default(),
         };
@@ -67,6 +67,14 @@ impl SessionsSnapshot {
             true => crate::durable_sessions::wills::Wills::read(reader)?,
             false => Default::default(),
         };
-        Some(Self { control, records, delayed, keys, broadcasts, sweeps, feeds, wills })
+        let streams = match Feature::Streams.is_in(feature_level) {
+            true => {
+                let streams = crate::streams::StreamsState::read(reader, source)?;
+                super::feeds::read_places(&mut feeds, reader)?;
+                streams
+            }
+            false => Default::default(),
+        };
+        Some(Self { control, records, delayed, keys, broadcasts, sweeps, feeds, streams, wills })
     }
 }

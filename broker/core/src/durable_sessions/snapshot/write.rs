@@ -76,6 +76,10 @@ impl SessionsSnapshot {
         if Feature::KeptWills.is_in(feature_level) {
             self.wills.write(sink)?;
         }
+        if Feature::Streams.is_in(feature_level) {
+            self.streams.write(sink)?;
+            super::feeds::write_places(&self.feeds, sink)?;
+        }
         Ok(())
     }
 

@@ -1,4 +1,4 @@
-//! Messages on their way from this engine into feeds.
+//! Messages on their way from this engine into feeds. Streams count as feeds here.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -73,7 +73,8 @@ impl DurablePart {
 
     /// This cluster's number in a ring of bridges, while feeds exist.
     pub(in crate::engine) fn site(&self) -> Option<u64> {
-        self.proposer().filter(|_| self.has_feeds()).map(|durable| durable.store.feeds().site())
+        let site = self.proposer().filter(|_| self.has_feeds())?.store.feeds().site();
+        (site != 0).then_some(site)
     }
 
     /// Whether a feed wants the topic, which may be an event's.
@@ -84,6 +85,13 @@ impl DurablePart {
     /// Whether a feed wants a client's messages to the topic.
     fn feeds_take(&self, topic: &str) -> bool {
         !topic.starts_with(EVENTS_PREFIX) && self.feeds_want(topic)
+    }
+
+    /// Whether a stream wants the topic.
+    #[inline(never)]
+    pub(in crate::engine) fn is_streamed(&self, topic: &str) -> bool {
+        let store = self.proposer().map(|durable| &durable.store);
+        store.is_some_and(|store| !store.streams().is_empty() && store.feeds().is_streamed(topic))
     }
 
     /// Whether a feed that this node doesn't know yet could want a client's messages to the topic.

@@ -63,7 +63,7 @@ pub(in crate::engine) enum Verdict {
     },
     /// A limit is reached; nothing is kept.
     Full,
-    /// It was not proposed.
+    /// It was not proposed, or a stream has refused it.
     Refused,
     /// It was not proposed, as there is no leader.
     Unavailable,
@@ -83,7 +83,9 @@ impl Verdict {
                 Self::Attached { attachment, session_present }
             }
             OperationOutcome::Full => Self::Full,
-            OperationOutcome::Malformed | OperationOutcome::NoFeed => Self::Refused,
+            OperationOutcome::Malformed | OperationOutcome::NoFeed | OperationOutcome::Refused => {
+                Self::Refused
+            }
             OperationOutcome::Stale => Self::Stale,
             OperationOutcome::Key(outcome) => Self::Key(outcome),
         }

@@ -97,12 +97,14 @@ impl Engine {
         let taken = &*route;
         self.outputs().tap(move |tap| tap.accepted(now, session, publish, taken));
         let publisher = Publisher::Session(session);
-        let is_awaited = !route.is_acknowledged_at_once;
+        let is_fed = self.durable.is_fed(&mut route);
+        // A stream's promise outranks a topic's setting.
+        let is_awaited =
+            !route.is_acknowledged_at_once || (is_fed && self.durable.is_streamed(publish.topic));
         let unknown = self.durable.for_unknown_sessions(now, publish.qos);
         let is_known = unknown.is_none();
         // An old copy of the state may lack a feed as well as a session.
-        let is_fed = self.durable.is_fed(&mut route)
-            || (!is_known && is_awaited && self.durable.may_be_fed(publish.topic));
+        let is_fed = is_fed || (!is_known && is_awaited && self.durable.may_be_fed(publish.topic));
         let mut outgoing = Outgoing::new(publish, expiry(now, publish));
         outgoing.for_state = unknown.unwrap_or_else(|| ForState::of_shards(route.durable.shards));
         let is_wanted =

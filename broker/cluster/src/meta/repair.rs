@@ -1,0 +1,127 @@
+//! Fetches the damaged chunks of streams from peers, and serves theirs. IO. See ADR 23.
+
+use std::future::poll_fn;
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use broker_core::durable_sessions::SessionStore;
+use broker_core::stored::{MessageStore, is_damage};
+use broker_core::streams::{AwaitRepair, Chunk, Health};
+use broker_core::types::NodeId;
+use bytes::Bytes;
+use openraft::AsyncRuntime;
+
+use super::MetaGroup;
+use super::network::kind;
+use crate::environment::{Environment, PeerLinks};
+
+/// Wait between two rounds while a chunk is damaged or lost.
+const ROUND_PAUSE: Duration = Duration::from_millis(500);
+
+/// Longest wait for a peer's copy.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Longest wait of a backup for one chunk, and the time between its looks.
+const BACKUP_WAIT_MAX: Duration = Duration::from_secs(15);
+const BACKUP_LOOK: Duration = Duration::from_millis(10);
+
+/// Runs for as long as the broker does.
+pub(super) async fn repair_chunks<E: Environment>(meta: MetaGroup<E>) {
+    let (sessions, mut seen, mut known) = (meta.sessions(), 0, 0);
+    let store = sessions.streams();
+    loop {
+        let doubt = poll_fn(move |context| store.poll_doubts(seen, context.waker()));
+        seen = match store.damaged() {
+            0 => doubt.await,
+            _ => E::Runtime::timeout(ROUND_PAUSE, doubt).await.unwrap_or(seen),
+        };
+        let own = Arc::clone(&sessions);
+        let found = E::blocking(move || Ok(own.streams().find_damaged())).await;
+        let Ok(mut damaged) = found else { return };
+        damaged.retain(|chunk| chunk.health() == Health::Damaged);
+        if damaged.len() > known {
+            let (stream, chunks) = (damaged[0].stream(), damaged.len());
+            tracing::warn!(stream, chunks, "parts of a stream can't be read here: check the disk");
+        }
+        let (before, mut silent) = (store.repaired(), Vec::new());
+        for chunk in &damaged {
+            if let Some(segment) = chunk.take_damaged_segment() {
+                meta.messages().suspect(segment);
+            }
+            // The copies stay in memory until the disk has taken them.
+            if meta.messages.is_behind() {
+                break;
+            }
+            repair(&meta, chunk, &mut silent).await;
+        }
+        known = damaged.iter().filter(|chunk| chunk.health() == Health::Damaged).count();
+        if store.repaired() > before {
+            tracing::info!(chunks = store.repaired() - before, "peers have sent the damaged parts");
+            meta.messages().ask_for_snapshot();
+        }
+    }
+}
+
+/// Asks one member after another. Those that don't answer in time join `silent`, and are passed over.
+async fn repair<E: Environment>(meta: &MetaGroup<E>, chunk: &Arc<Chunk>, silent: &mut Vec<NodeId>) {
+    let (sessions, own) = (meta.sessions(), Arc::clone(chunk));
+    // An error of the system may have passed.
+    if E::blocking(move || sessions.streams().load(&own).map_err(io::Error::other)).await.is_ok() {
+        return;
+    }
+    let (sessions, status, key) = (meta.sessions(), meta.status(), chunk.key());
+    let mut is_nowhere = status.is_caught_up;
+    for member in &status.members {
+        if member.node == meta.node_id() {
+            continue;
+        }
+        if silent.contains(&member.node) {
+            is_nowhere = false;
+            continue;
+        }
+        let asked = meta.links.request(member.node, kind::CHUNK, &key);
+        match E::Runtime::timeout(FETCH_TIMEOUT, asked).await {
+            Ok(Ok(body)) if body.is_empty() => {}
+            Ok(Ok(body)) if sessions.streams().repair(chunk, &body, &meta.messages) => return,
+            answer => {
+                is_nowhere = false;
+                silent.extend(answer.is_err().then_some(member.node));
+            }
+        }
+    }
+    if is_nowhere && sessions.streams().give_up(chunk) {
+        let (first_id, last_id) = chunk.ids().into_inner();
+        tracing::error!(
+            stream = chunk.stream(),
+            messages = chunk.messages(),
+            first_id,
+            last_id,
+            "messages of a stream are lost: their file is damaged, and no other broker has them"
+        );
+    }
+}
+
+/// The answer to [`kind::CHUNK`]. Blocks.
+pub(super) fn serve_chunk(sessions: &SessionStore, key: &[u8]) -> io::Result<Bytes> {
+    let chunk = sessions.streams().chunk(key).ok_or(io::ErrorKind::NotFound)?;
+    match sessions.streams().load(&chunk) {
+        Ok(body) => Ok(Bytes::copy_from_slice(body.bytes())),
+        Err(lost) if is_damage(&lost.source) => Ok(Bytes::new()),
+        Err(lost) => Err(lost.source),
+    }
+}
+
+/// Has a backup's thread wait for [`repair_chunks`].
+#[derive(Debug)]
+pub(super) struct Repairs(pub(super) Arc<SessionStore>);
+
+impl AwaitRepair for Repairs {
+    fn await_repair(&self, chunk: &Chunk) {
+        self.0.streams().look_for_damage();
+        let started = Instant::now();
+        while chunk.health() == Health::Damaged && started.elapsed() < BACKUP_WAIT_MAX {
+            std::thread::sleep(BACKUP_LOOK);
+        }
+    }
+}

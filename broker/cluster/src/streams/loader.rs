@@ -1,0 +1,51 @@
+//! Brings the chunks that readers wait for into memory, and keeps the latest there. IO.
+
+use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_core::durable_sessions::SessionStore;
+use broker_core::streams::Body;
+use openraft::{AsyncRuntime, Instant};
+
+use crate::Environment;
+
+/// Bytes of loaded chunks that stay in memory.
+const CACHED_BYTES_MAX: usize = 16 << 20;
+
+/// Bytes that are read in one go.
+const LOAD_BYTES: usize = 1 << 20;
+
+/// A chunk stays this long at least, so that its reader gets a turn. That limits all readers of a broker
+/// to 800 MiB a second.
+const STAY_MIN: Duration = Duration::from_millis(20);
+
+/// The memory is given back after this time without a load.
+const IDLE: Duration = Duration::from_secs(10);
+
+/// Runs for as long as the broker does.
+pub(crate) async fn load_chunks<E: Environment>(sessions: Arc<SessionStore>) {
+    let wanted = || poll_fn(|context| sessions.streams().poll_wanted(context.waker()));
+    let bytes_of = |bodies: &[Body]| bodies.iter().map(|body| body.bytes().len()).sum::<usize>();
+    loop {
+        wanted().await;
+        let (mut cached, mut bytes) = (VecDeque::new(), 0);
+        while E::Runtime::timeout(IDLE, wanted()).await.is_ok() {
+            let own = Arc::clone(&sessions);
+            let loaded = E::blocking(move || Ok(own.streams().load_wanted(LOAD_BYTES))).await;
+            let Ok(bodies) = loaded else { return };
+            bytes += bytes_of(&bodies);
+            cached.push_back((<E::Runtime as AsyncRuntime>::Instant::now(), bodies));
+            while bytes > CACHED_BYTES_MAX
+                && cached.len() > 1
+                && let Some((loaded_at, oldest)) = cached.pop_front()
+            {
+                if let Some(rest) = STAY_MIN.checked_sub(loaded_at.elapsed()) {
+                    E::Runtime::sleep(rest).await;
+                }
+                bytes -= bytes_of(&oldest);
+            }
+        }
+    }
+}

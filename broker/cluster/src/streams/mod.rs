@@ -1,0 +1,106 @@
+//! Streams for threads with a runtime: it reads this node's copy of the state, and proposes changes.
+//! IO. See ADR 23.
+
+pub(crate) mod loader;
+
+use std::future::poll_fn;
+use std::sync::Arc;
+
+use broker_core::cluster_state::Feature;
+use broker_core::durable_sessions::{Operation, OperationOutcome, SessionStore};
+use broker_core::feed::FeedError;
+use broker_core::streams::{Read, StreamOperation, StreamSpec, StreamStore};
+
+use crate::meta::{MetaGroup, ProposeError, SessionsProposed};
+use crate::{Environment, Process, WallClock};
+
+/// The streams of the cluster. Cheap to clone. All futures are cancel-safe.
+#[derive(Clone)]
+pub struct Streams<E: Environment = Process> {
+    meta: MetaGroup<E>,
+    sessions: Arc<SessionStore>,
+    clock: E::Clock,
+}
+
+impl<E: Environment> Streams<E> {
+    pub(crate) fn new(meta: MetaGroup<E>, clock: E::Clock) -> Self {
+        Self { sessions: meta.sessions(), meta, clock }
+    }
+
+    /// This broker's copy.
+    #[must_use]
+    pub fn store(&self) -> &StreamStore {
+        self.sessions.streams()
+    }
+
+    /// Replaces the set of streams by that of the records with this serial, unless a newer one is in
+    /// force. It writes nothing if nothing differs. After a change, all brokers store by the new set.
+    ///
+    /// # Errors
+    /// `TooOld`, `Unavailable`, `TooLarge`.
+    pub async fn declare(
+        &self,
+        serial: u64,
+        mut streams: Vec<StreamSpec>,
+    ) -> Result<(), FeedError> {
+        streams.sort_by(|a, b| a.name.cmp(&b.name));
+        if streams == self.store().specs() {
+            return Ok(());
+        }
+        let declaration = Operation::Stream(StreamOperation::Declare { serial, streams });
+        let proposed = self.commit(&declaration).await?;
+        if proposed.outcomes != [OperationOutcome::Done] {
+            return Err(FeedError::Unavailable);
+        }
+        self.meta.applied_everywhere(proposed.log_index).await;
+        Ok(())
+    }
+
+    /// Proposes an operation, and waits until this broker has applied it.
+    ///
+    /// # Errors
+    /// `TooOld`, `Unavailable`, `TooLarge`.
+    pub async fn propose(&self, operation: &Operation<'_>) -> Result<OperationOutcome, FeedError> {
+        let proposed = self.commit(operation).await?;
+        self.meta.applied_here(proposed.log_index).await;
+        proposed.outcomes.first().copied().ok_or(FeedError::Unavailable)
+    }
+
+    async fn commit(&self, operation: &Operation<'_>) -> Result<SessionsProposed, FeedError> {
+        if !self.sessions.has_feature(Feature::Streams) {
+            return Err(FeedError::TooOld);
+        }
+        let mut encoded = Vec::new();
+        let _ = operation.encode(&mut encoded);
+        let proposed = self.meta.propose_sessions(self.clock.now(), encoded.into()).await;
+        proposed.map_err(|error| match error {
+            ProposeError::TooLong { .. } => FeedError::TooLarge,
+            _ => FeedError::Unavailable,
+        })
+    }
+
+    /// What a stream has at an offset; never `Loading`. A damaged chunk may wait long for a peer.
+    pub async fn read(&self, name: &str, offset: u64) -> Read {
+        self.read_unless(name, offset, |read| matches!(read, Read::Loading)).await
+    }
+
+    /// As [`Self::read`], and waits at the end for the next message. `Gone` also means that another
+    /// stream has taken the name meanwhile.
+    pub async fn follow(&self, name: &str, offset: u64) -> Read {
+        self.read_unless(name, offset, |read| matches!(read, Read::Loading | Read::End)).await
+    }
+
+    async fn read_unless(&self, name: &str, offset: u64, waits: fn(&Read) -> bool) -> Read {
+        let store = self.store();
+        let incarnation = || store.bounds(name).map(|bounds| bounds.incarnation);
+        let (mut seen, first) = (store.changes(), incarnation());
+        while incarnation() == first {
+            let read = store.read(name, offset, self.clock.now());
+            if !waits(&read) {
+                return read;
+            }
+            seen = poll_fn(|context| store.poll_changed(seen, context.waker())).await;
+        }
+        Read::Gone
+    }
+}

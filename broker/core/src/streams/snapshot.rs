@@ -1,0 +1,90 @@
+//! Streams in a snapshot. Pure.
+//!
+//! Each part is `[u32 length][postcard]`: serial, incarnations and count of streams; per stream its head,
+//! tail and count of chunks; per chunk its head and where its body is.
+
+use std::io;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::chunk::ChunkHead;
+use super::records::Records;
+use super::stream::{Stream, StreamHead};
+use super::{Body, Chunk, Health, StreamsState};
+use crate::router::Message;
+use crate::stored::{Link, RangeReader, Sink, Source};
+
+#[derive(Serialize, Deserialize)]
+enum Place {
+    /// The writer's copy was damaged. The reader asks its peers.
+    Missing,
+    Linked(Link),
+    /// It follows, as a message stands in files.
+    Behind,
+}
+
+impl StreamsState {
+    pub(crate) fn write(&self, sink: &mut Sink<'_>) -> io::Result<()> {
+        sink.put_part(&(self.serial, self.incarnations, self.streams.len()))?;
+        for stream in &self.streams {
+            sink.put_part(&(&stream.head, &*stream.tail.body(), stream.chunks.size()))?;
+            for chunk in stream.chunks.values() {
+                if sink.has_links() {
+                    let link = chunk.stored().map(|stored| sink.link(&stored));
+                    sink.put_part(&(chunk.head, link.map_or(Place::Missing, Place::Linked)))?;
+                } else if let Some(body) = self.body(chunk)? {
+                    sink.put_part(&(chunk.head, Place::Behind))?;
+                    sink.put_loaded(&body.0)?;
+                } else {
+                    sink.put_part(&(chunk.head, Place::Missing))?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// A backup leaves a chunk out only if no broker has it.
+    fn body(&self, chunk: &Chunk) -> io::Result<Option<Body>> {
+        let loaded = chunk.load().or_else(|_| {
+            self.repairs.iter().for_each(|repairs| repairs.await_repair(chunk));
+            chunk.load()
+        });
+        if loaded.is_err() && chunk.health() != Health::Lost {
+            return Err(io::Error::other(format!(
+                "a part of the stream {} is damaged here, and no peer has sent it: ask another broker",
+                chunk.stream()
+            )));
+        }
+        Ok(loaded.ok())
+    }
+
+    pub(crate) fn read(reader: &mut RangeReader<'_>, source: &mut Source<'_>) -> Option<Self> {
+        let (serial, incarnations, count): (u64, u64, usize) = reader.take_part()?;
+        let streams: Vec<_> =
+            (0..count).map(|_| read_stream(reader, source)).collect::<Option<_>>()?;
+        let is_sorted = streams.is_sorted_by(|a, b| a.name < b.name);
+        is_sorted.then_some(Self { serial, incarnations, streams, repairs: None })
+    }
+}
+
+fn read_stream(reader: &mut RangeReader<'_>, source: &mut Source<'_>) -> Option<Stream> {
+    let (head, tail, count): (StreamHead, Message, usize) = reader.take_part()?;
+    let (mut stream, mut end) = (Stream::new(head), None);
+    stream.tail = Arc::new(Records::of(tail.frame()).into());
+    for _ in 0..count {
+        let (head, place): (ChunkHead, Place) = reader.take_part()?;
+        if head.count == 0 || end.replace(head.end()).is_some_and(|end| end != head.first) {
+            return None;
+        }
+        let stored = match place {
+            Place::Missing => None,
+            // A link into a damaged segment leads nowhere.
+            Place::Linked(link) => source.follow(link),
+            Place::Behind => Some(source.take_message(reader)?),
+        };
+        stream.insert(head, stored);
+    }
+    let sealed = stream.head.sealed;
+    (sealed < u64::MAX / 2 && end.is_none_or(|end| end == sealed)).then_some(stream)
+}
