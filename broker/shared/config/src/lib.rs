@@ -36,6 +36,8 @@ mod raw_listener;
 mod remote;
 mod revocation_checks;
 mod schema;
+mod stream;
+pub mod stream_address;
 mod table;
 pub mod text;
 mod topics;
@@ -49,6 +51,8 @@ mod validate_schema;
 mod alone_test;
 #[cfg(test)]
 mod console_test;
+#[cfg(test)]
+mod stream_address_test;
 #[cfg(test)]
 mod validate_discovery_test;
 #[cfg(test)]
@@ -108,6 +112,7 @@ pub use schema::{
     Behaviour, Compatibility, FailureAction, OnFailure, ProtobufSchema, SchemaSpec, SchemaText,
     SchemaVersion, SparkplugSchema,
 };
+pub use stream::{RuleStream, StreamGroup, StreamRetention, StreamSpec, StreamWhenFull};
 pub use table::{Cause, EntryError, Mistake};
 pub use topics::{AutoSubscription, DurabilityRule, Rewrite, RewriteAction};
 pub use validate_discovery::DiscoveryError;

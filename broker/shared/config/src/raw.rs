@@ -117,6 +117,9 @@ pub struct RawConfig {
     /// The extensions of a broker that stands alone.
     #[serde(default, rename = "extension", skip_serializing_if = "Vec::is_empty")]
     pub extensions: Vec<crate::ExtensionSpec>,
+    /// The streams of a broker that stands alone.
+    #[serde(default, rename = "stream", skip_serializing_if = "Vec::is_empty")]
+    pub streams: Vec<crate::StreamSpec>,
 }
 
 /// `[cluster]`.

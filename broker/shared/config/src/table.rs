@@ -24,6 +24,8 @@ pub enum Cause {
     NoSink(String),
     /// An action names this bridge, and there is none.
     NoBridge(String),
+    /// A rule reads this stream, and there is none.
+    NoStream(String),
     /// A URL has credentials, or lacks TLS.
     UnsafeUrl,
     /// An address has TLS, but the mode turns it off.
@@ -41,6 +43,9 @@ impl Cause {
             Self::NoSink(name) => format!("there is no sink {name:?}: create it, or name another"),
             Self::NoBridge(name) => {
                 format!("there is no bridge {name:?}: create it, or name another")
+            }
+            Self::NoStream(name) => {
+                format!("there is no stream {name:?}: create it, or name another")
             }
             Self::UnsafeUrl => format!(
                 "give an https:// URL without credentials; http:// to another machine needs \

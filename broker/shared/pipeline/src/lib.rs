@@ -18,7 +18,7 @@ mod trial;
 pub use http::HttpRequest;
 pub use kafka::KafkaRecord;
 pub use publish::{Publication, PublishTemplate};
-pub use record::{BridgeRecord, RuleRecord, SinkRecord};
+pub use record::{BridgeRecord, RuleRecord, SinkRecord, StreamRecord};
 pub use request::{Request, RequestTemplate};
 pub use rule::{Action, Rule, check};
 pub use sample::{Outcome, SampleError, Trial, TriedAction, TriedRow};

@@ -1,9 +1,9 @@
-//! The three kinds of records.
+//! The records of rules, sinks, bridges and streams.
 //!
 //! A record is valid without a look at its SQL. So a broker can still read a rule that it can't
 //! compile, report the reason, and keep the queue.
 
-use broker_config::{BridgeSpec, RuleSpec, SinkSpec};
+use broker_config::{BridgeSpec, RuleSpec, SinkSpec, StreamSpec};
 use broker_records::Kind;
 use serde::{Deserialize, Serialize};
 
@@ -31,3 +31,4 @@ macro_rules! record {
 record!(RuleRecord, RuleSpec, "rule");
 record!(SinkRecord, SinkSpec, "sink");
 record!(BridgeRecord, BridgeSpec, "bridge");
+record!(StreamRecord, StreamSpec, "stream");

@@ -4,9 +4,10 @@ use std::fmt;
 
 use broker_config::{
     ActionSpec, BridgeAction, Cause, EntryError, Integrations, KeyPath, RepublishAction, RuleSpec,
-    SinkAction, SinkKind, Step,
+    SinkAction, SinkKind, Step, StreamSpec,
 };
 use broker_sql::Query;
+use mqtt_protocol::topic::covers;
 
 use crate::publish::PublishTemplate;
 use crate::request::RequestTemplate;
@@ -52,14 +53,17 @@ impl fmt::Display for Action {
     }
 }
 
-/// Compiles every rule of a file against its sinks and bridges.
+/// Compiles every rule of a file against its sinks, bridges and streams.
 ///
 /// # Errors
 /// The first key that must change.
 pub fn check(all: &Integrations) -> Result<(), EntryError> {
     let sink = |name: &str| all.sinks.iter().find(|sink| sink.name == name)?.kind();
     let has_bridge = |name: &str| all.bridges.iter().any(|bridge| bridge.name == name);
-    all.rules.iter().try_for_each(|rule| Rule::compile(rule, sink, has_bridge).map(drop))
+    let stream = |name: &str| all.streams.iter().find(|stream| stream.name == name).cloned();
+    all.rules
+        .iter()
+        .try_for_each(|rule| Rule::compile(rule, sink, has_bridge)?.check_stream(rule, stream))
 }
 
 impl Rule {
@@ -76,6 +80,28 @@ impl Rule {
         Self::build(spec, &|action| sink(&action.name), &has_bridge)
     }
 
+    /// Checks that the stream of `spec`, if it names one, keeps all that the query reads.
+    ///
+    /// # Errors
+    /// The stream is missing, or lacks one of the query's filters.
+    pub fn check_stream(
+        &self,
+        spec: &RuleSpec,
+        find: impl Fn(&str) -> Option<StreamSpec>,
+    ) -> Result<(), EntryError> {
+        let Some(name) = spec.stream.as_ref().map(|stream| &stream.name) else { return Ok(()) };
+        let error = |cause| Mistake { path: "stream.name".into(), cause }.of("rule", &spec.name);
+        let stream = find(name).ok_or_else(|| error(Cause::NoStream(name.clone())))?;
+        let is_kept = |filter: &str| stream.topics.iter().any(|kept| covers(kept, filter));
+        match self.query.filters().iter().find(|filter| !is_kept(filter)) {
+            Some(filter) => Err(error(Cause::Value(format!(
+                "the stream {name:?} doesn't keep all of {filter:?}: add that to its topics, or \
+                 narrow the filter after FROM"
+            )))),
+            None => Ok(()),
+        }
+    }
+
     pub(crate) fn build(
         spec: &RuleSpec,
         sink: &dyn Fn(&SinkAction) -> Option<SinkKind>,
@@ -84,6 +110,10 @@ impl Rule {
         let error = |path, cause| Mistake { path, cause }.of("rule", &spec.name);
         let query =
             Query::parse(&spec.sql).map_err(|e| error("sql".into(), Cause::Sql(e.to_string())))?;
+        if spec.stream.is_some() && !query.events().is_empty() {
+            let advice = "a stream keeps no events: read $events/ in a rule of its own";
+            return Err(error("stream".into(), Cause::Value(advice.to_owned())));
+        }
         let actions = spec.actions.iter().enumerate().map(|(index, action)| {
             let (table, compiled) = match action {
                 ActionSpec::Republish(action) => ("republish", republish(&query, action)),

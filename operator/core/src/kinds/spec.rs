@@ -22,6 +22,7 @@ pub fn rule_spec(object: &MqttRule) -> config::RuleSpec {
         ordered: spec.ordered,
         queue: queue(&spec.queue),
         actions: spec.actions.iter().filter_map(action).collect(),
+        stream: None,
     }
 }
 

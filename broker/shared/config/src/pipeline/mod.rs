@@ -36,6 +36,8 @@ pub struct Integrations {
     pub schemas: Vec<crate::SchemaSpec>,
     /// `[[extension]]`, each with its module once the file is read.
     pub extensions: Vec<(crate::ExtensionSpec, Option<crate::ModuleFile>)>,
+    /// `[[stream]]`.
+    pub streams: Vec<crate::StreamSpec>,
 }
 
 /// The limits of the queue of a rule or a bridge.

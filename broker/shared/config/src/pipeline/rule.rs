@@ -25,6 +25,9 @@ pub struct RuleSpec {
     pub queue: QueueSpec,
     /// What is done with each row; 1 to 16.
     pub actions: Vec<ActionSpec>,
+    /// The stream that the rule reads, so that it can start in the past; absent: live messages.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stream: Option<crate::RuleStream>,
 }
 
 impl RuleSpec {

@@ -29,6 +29,8 @@ impl TryFrom<&RawConfig> for Integrations {
         list("bridge", raw.bridges.iter().map(|bridge| &bridge.name), is_alone)?;
         list("schema", raw.schemas.iter().map(|schema| &schema.name), is_alone)?;
         list("extension", raw.extensions.iter().map(|extension| &extension.name), is_alone)?;
+        list("stream", raw.streams.iter().map(|stream| &stream.name), is_alone)?;
+        raw.streams.iter().try_for_each(crate::StreamSpec::validate)?;
         raw.extensions.iter().try_for_each(crate::ExtensionSpec::validate)?;
         raw.rules.iter().try_for_each(RuleSpec::validate)?;
         raw.sinks.iter().try_for_each(SinkSpec::validate)?;
@@ -39,6 +41,7 @@ impl TryFrom<&RawConfig> for Integrations {
             bridges: raw.bridges.clone(),
             schemas: raw.schemas.clone(),
             extensions: raw.extensions.iter().map(|spec| (spec.clone(), None)).collect(),
+            streams: raw.streams.clone(),
         })
     }
 }
@@ -53,7 +56,8 @@ fn list<'a>(
         let need = |holds, key, advice: &str| {
             Table::default().need(holds, key, advice).map_err(|mistake| mistake.of(kind, name))
         };
-        let advice = "remove it; a cluster takes MqttRule, MqttSink, MqttBridge, MqttSchema and MqttExtension";
+        let advice = "remove it; a cluster takes MqttRule, MqttSink, MqttBridge, MqttSchema, \
+                      MqttExtension and MqttStream";
         need(is_alone, "its table", advice)?;
         need(names.insert(name), "name", "give each its own name")?;
         let advice = format!("give at most {INTEGRATIONS_MAX} of this kind");
@@ -86,6 +90,7 @@ impl RuleSpec {
                 table.item("actions", index).inner("sink").header_names(sink.headers.keys())?;
             }
         }
+        self.stream.iter().try_for_each(|stream| stream.check(&table.inner("stream")))?;
         table.queue(&self.queue, &self.dead_letter_topic())
     }
 }

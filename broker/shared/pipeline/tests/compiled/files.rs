@@ -1,7 +1,7 @@
 //! The tables of `broker.toml`, and their records.
 
 use broker_config::{Config, Integrations, RawConfig, RuleSpec};
-use broker_pipeline::{BridgeRecord, RuleRecord, SinkRecord, check};
+use broker_pipeline::{BridgeRecord, RuleRecord, SinkRecord, StreamRecord, check};
 use broker_records::{Kind, Opaque};
 
 use crate::assert_refused;
@@ -75,5 +75,53 @@ fn a_bad_table_is_refused_with_its_key_and_without_secrets() {
         let result = read(&WHOLE.replacen(good, bad, 1));
         assert!(!format!("{result:?}").contains("hunter2"));
         assert_refused(result, advice);
+    }
+}
+
+const STREAM: &str = r#"
+[[stream]]
+name = "plant"
+topics = ["line/#"]
+retention = { age_seconds = 60, bytes = 1048576 }
+groups = [{ name = "billing", start = "new", ack_timeout_seconds = 9, tries_max = 3 }]
+
+[[rule]]
+name = "fill"
+sql = 'SELECT * FROM "line/+/temp"'
+stream = { name = 'plant', start = "-1h" }
+actions = [{ republish = { topic = "out" } }]
+"#;
+
+#[test]
+fn a_stream_comes_back_equal_and_only_its_rules_mention_it() {
+    let text = format!("{WHOLE}{STREAM}");
+    let all = read(&text).unwrap();
+    assert_eq!(read(&RawConfig::parse(&text).unwrap().render()).unwrap(), all);
+    assert_stored(StreamRecord(all.streams[0].clone()));
+    for rule in all.rules {
+        let has_field = serde_json::to_value(&rule).unwrap().get("stream").is_some();
+        assert_eq!(has_field, rule.name == "fill");
+    }
+}
+
+#[test]
+fn a_bad_stream_and_a_rule_that_it_cannot_feed_are_refused() {
+    for (good, bad, advice) in [
+        ("plant", "a/b", "name: use 1 to 253 bytes"),
+        ("[\"line/#\"]", "[]", "topics: give the topic filters"),
+        ("line/#", "$SYS/#", "without $SYS"),
+        ("line/#", "$stream/plant/#", "is for readers"),
+        (", bytes = 1048576", "", "retention.bytes: give the room"),
+        ("= 60", "= 0", "retention.age_seconds"),
+        ("= 9", "= 0", "groups[0].ack_timeout_seconds"),
+        ("= 3", "= 0", "groups[0].tries_max"),
+        ("3 }", "3 }, { name = 'billing' }", "groups[1].name: give each its own"),
+        ("new", "now", "groups[0].start: start at first"),
+        ("-1h", "-1y", "stream.start: write an age"),
+        ("'plant'", "'other'", "there is no stream \"other\""),
+        ("line/#", "line/1/#", "doesn't keep all of \"line/+/temp\""),
+        ("line/+/temp", "$events/client_connected", "keeps no events"),
+    ] {
+        assert_refused(read(&format!("{WHOLE}{}", STREAM.replacen(good, bad, 1))), advice);
     }
 }
