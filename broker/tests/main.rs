@@ -16,4 +16,5 @@ mod rules;
 mod schemas;
 mod security;
 mod storage;
+mod streams;
 mod support;

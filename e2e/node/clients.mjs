@@ -216,6 +216,18 @@ const checks = {
     expect(await device.publish(own(place, "x"), "x") === null, "the connection goes on")
     await device.leave()
   },
+
+  async stream_replay(place) {
+    const device = await Device.in(place, `replayer-${place.name}`)
+    await device.publish(own(place, "kept"), "past")
+    await device.subscribe(`$stream/plant/@first/${own(place, "kept")}`)
+    await device.publish(own(place, "kept"), "live")
+    for (const due of ["past", "live"]) {
+      const {topic, payload} = await device.receive()
+      expect(topic === own(place, "kept") && payload === due, `${payload} on ${topic} instead of ${due}`)
+    }
+    await device.leave()
+  },
 }
 
 const check = process.argv[2]

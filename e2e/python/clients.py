@@ -177,8 +177,26 @@ def the_oldest_version():
     device.leave()
 
 
+def stream_replay():
+    """Paho gives a message that doesn't match the filter of a callback to on_message instead."""
+    for version in (mqtt.MQTTv5, mqtt.MQTTv311):
+        for start in ("first", "first,wrap"):
+            device, matching = Device("replayer", version=version), queue.Queue()
+            topic = f"own/{version}-{start}/kept"
+            address = f"$stream/plant/@{start}/{topic}"
+            device.client.message_callback_add(address, lambda c, u, message: matching.put(message))
+            device.publish(topic, "past")
+            device.subscribe(address)
+            device.publish(topic, "live")
+            inbox, name = (matching, address) if "wrap" in start else (device.messages, topic)
+            got = [(it.topic, it.payload) for it in (inbox.get(timeout=WITHIN) for _ in range(2))]
+            expect(got == [(name, b"past"), (name, b"live")], f"{address}: {got}")
+            device.leave()
+
+
 CHECKS = {f.__name__: f for f in (
-    every_qos_in_both_versions, retained, wills, session_is_kept, one_connection_per_client_id, rights, the_oldest_version)}
+    every_qos_in_both_versions, retained, wills, session_is_kept, one_connection_per_client_id, rights, the_oldest_version,
+    stream_replay)}
 
 if __name__ == "__main__":
     CHECKS[sys.argv[1]]()

@@ -262,7 +262,9 @@ impl Broker {
 
     /// Makes the policy `wanted` where it is `before`; a leader may be missing for a while.
     pub(crate) fn change_policy(&self, before: &Policy, wanted: &Policy) {
-        let is_new = |record: &Record| before.records().get(&record.key()).is_none();
+        let is_new = |record: &Record| {
+            before.records().get(&record.key()).is_none_or(|known| **known != *record)
+        };
         let records = wanted.records().records().map(|record| (**record).clone());
         let change = before.change(records.filter(is_new).collect(), Vec::new()).unwrap();
         let body = serde_json::to_string(&change).unwrap();

@@ -13,7 +13,7 @@ use crate::cluster::binaries;
 
 /// `mosquitto_passwd -b passwd bob bob`, of version 2.0.11.
 const PASSWORDS: &str = "bob:$7$101$DlWyOvsiGlykPezo$BtZGV7GZpfOKqyc5T2OKbE2gycsJkYI9wvq6ZyIg/HRPHKLmeyRZI0PZ0/pYmNrs8npSiRhd8ef/LD/9SUJkjg==\n";
-const RIGHTS: &str = "user bob\ntopic readwrite own/#\n";
+const RIGHTS: &str = "user bob\ntopic readwrite own/#\ntopic replay own/#\n";
 
 const CONFIGURATION: &str = r#"
 data_dir = "FOLDER/data"
@@ -34,6 +34,10 @@ name = "wss"
 protocol = "wss"
 address = "127.0.0.1"
 port = 0
+[[stream]]
+name = "plant"
+topics = ["own/+/kept"]
+retention.bytes = 16777216
 "#;
 
 /// A running broker. Killed when dropped.

@@ -22,6 +22,7 @@ mod rumqttc_checks;
 mod rumqttc_client;
 mod scale;
 mod stored;
+mod streams;
 
 use std::sync::PoisonError;
 

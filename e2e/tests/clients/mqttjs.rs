@@ -38,4 +38,5 @@ checks!(
     subscription_identifiers,
     shared_subscription,
     refusals,
+    stream_replay,
 );
