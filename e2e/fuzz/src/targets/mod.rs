@@ -7,6 +7,7 @@ mod mosquitto_conf;
 mod rule;
 mod schema;
 mod session;
+mod stream_address;
 mod topic_filter;
 
 /// Something that takes bytes from outside.
@@ -28,6 +29,7 @@ pub struct Target {
 pub const TARGETS: &[Target] = &[
     decode::TARGET,
     topic_filter::TARGET,
+    stream_address::TARGET,
     session::TARGET,
     mosquitto_conf::TARGET,
     rule::TARGET,
