@@ -24,6 +24,7 @@ pub mod schemas;
 pub mod stamp;
 pub mod storm;
 pub mod stream;
+pub mod streams;
 pub mod subscribe;
 pub mod tally;
 pub mod target;

@@ -35,6 +35,7 @@ enum Command {
     Instructions(mqtt_bench::instructions::InstructionsArgs),
     Capacity(mqtt_bench::capacity::CapacityArgs),
     Fleet(mqtt_bench::fleet::FleetArgs),
+    Streams(mqtt_bench::streams::StreamsArgs),
 }
 
 fn main() -> ExitCode {
@@ -57,6 +58,7 @@ fn main() -> ExitCode {
         Command::Instructions(args) => mqtt_bench::instructions::main(&args),
         Command::Capacity(args) => mqtt_bench::capacity::main(&args),
         Command::Fleet(args) => mqtt_bench::fleet::main(&args),
+        Command::Streams(args) => mqtt_bench::streams::main(&args),
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,

@@ -2,6 +2,7 @@
 //! configuration, founding, one user who may do everything.
 
 mod admin;
+mod changes;
 mod configuration;
 mod node;
 
@@ -278,7 +279,7 @@ fn password() -> Result<String> {
 }
 
 /// Makes a broker with an empty disk a voter. It may take `within` to catch up.
-pub(crate) fn join(leader: &Node, new: &Node, within: Duration) -> Result<()> {
+fn join(leader: &Node, new: &Node, within: Duration) -> Result<()> {
     let status = until("a broker answers", || new.admin.status(ANSWERS_WITHIN))?;
     let (node_id, name) = (status.node_id, status.name);
     let learner = AddLearnerRequest { node_id, name, expected_membership_log_index: None };

@@ -4,13 +4,13 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, ensure};
-use broker_admin_api::{ClientList, ClientOrder, ClientQuery, Gathered, RemoveRequest, path};
+use broker_admin_api::{ClientList, ClientOrder, ClientQuery, Gathered, path};
 
 use super::metrics::turn_row;
 use super::rig::{Devices, QUEUED, Rig, STEP_WITHIN, most_grown, spread};
 use super::table::{Table, note};
 use super::{FleetArgs, Part};
-use crate::brokers::{self, ANSWERS_WITHIN, accepted, until};
+use crate::brokers::until;
 use crate::queued::client::Client;
 
 /// The publisher's pause between two messages.
@@ -145,15 +145,7 @@ fn broadcast(rig: &mut Rig, args: &FleetArgs, at: usize) -> Result<()> {
 /// A follower loses its disk, and joins under a new identity.
 fn join(rig: &mut Rig, args: &FleetArgs, at: usize) -> Result<()> {
     let [leader, first, second] = rig.roles()?;
-    let (nodes, new) = (&mut rig.brokers.nodes, if first == at { second } else { first });
-    let node_id = nodes[new].admin.status(ANSWERS_WITHIN)?.node_id;
-    nodes[new].kill();
-    let request = RemoveRequest { node_id, expected_membership_log_index: None };
-    accepted(&nodes[leader], path::REMOVE, &serde_json::to_string(&request)?)?;
-    // Deleting gigabytes would hold up the disk that the other brokers share here.
-    std::fs::rename(nodes[new].data(), nodes[new].data().with_extension("lost"))?;
-    nodes[new].start()?;
-    brokers::join(&nodes[leader], &nodes[new], STEP_WITHIN)?;
+    rig.brokers.replace_disk(leader, if first == at { second } else { first }, STEP_WITHIN)?;
     rig.brokers.ready(STEP_WITHIN)?;
     rig.all_reach("durable_sessions", args.sessions.into())
 }

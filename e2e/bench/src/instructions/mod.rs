@@ -48,6 +48,9 @@ pub struct InstructionsArgs {
     /// Counts a message of QoS 0 without and with an extension instead: on other topics, or one that reads it.
     #[arg(long, conflicts_with_all = ["beside", "views", "schemas"])]
     extensions: bool,
+    /// Counts a message without and with a stream on other topics instead.
+    #[arg(long, conflicts_with_all = ["beside", "views", "schemas", "extensions"])]
+    streams: bool,
 }
 
 /// Prints the table.
@@ -56,9 +59,13 @@ pub struct InstructionsArgs {
 /// valgrind is missing, a broker doesn't start, or a message doesn't arrive.
 pub fn main(args: &InstructionsArgs) -> Result<()> {
     let title = "Instructions of the broker (callgrind)";
-    if args.schemas || args.extensions {
+    if args.schemas || args.extensions || args.streams {
         print_head(title, &["", "with", "without", "change"]);
-        return if args.schemas { count_schemas(args) } else { count_extensions(args) };
+        return match (args.schemas, args.extensions) {
+            (true, _) => count_schemas(args),
+            (_, true) => count_extensions(args),
+            _ => count_streams(args),
+        };
     }
     let other = args.beside.as_ref().map(|folder| folder.file_name().unwrap_or_default());
     match other.map(|name| name.to_string_lossy()) {
@@ -123,6 +130,25 @@ fn count_extensions(args: &InstructionsArgs) -> Result<()> {
         guests::until_called(broker.address, topic).context(name)?;
         let with = count(&broker, work, traffic, args.rounds).context(name)?;
         println!("{}", row(name, with, Some(without)));
+    }
+    Ok(())
+}
+
+fn count_streams(args: &InstructionsArgs) -> Result<()> {
+    let table =
+        "[[stream]]\nname = 'other'\ntopics = ['bench/other/#']\nretention.bytes = 100000000\n";
+    let program = args.binaries.join("mqtt-broker");
+    for ((name, work), traffic) in [
+        (ROWS[0], Traffic::default()),
+        (("the same, and its route is not cached", ROWS[0].1), Traffic::uncached()),
+        (ROWS[3], Traffic::default()),
+    ] {
+        let without = count(&Counted::start(&program, "")?, work, traffic.clone(), args.rounds)?;
+        let broker = Counted::start(&program, table)?;
+        crate::brokers::until("the stream stores", || {
+            work::ensure_wanted(broker.address, "bench/other")
+        })?;
+        println!("{}", row(name, count(&broker, work, traffic, args.rounds)?, Some(without)));
     }
     Ok(())
 }

@@ -8,7 +8,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use mqtt_client::ProtocolVersion::V5;
 use mqtt_client::{
-    Ack, BlockingConnection, Error, Message, Options, Packet, PacketId, QoS, Session, request,
+    Ack, BlockingConnection, Error, Message, Options, Packet, PacketId, QoS, ReasonCode, Session,
+    request,
 };
 
 const MESSAGES_PER_ROUND: u32 = 50;
@@ -114,12 +115,21 @@ pub(crate) fn subscribed(address: SocketAddr, session: Session, qos: QoS) -> Res
 
 /// Fails unless a schema checks the topic: the figures would mean nothing.
 pub(crate) fn ensure_checked(address: SocketAddr, topic: &str) -> Result<()> {
+    ensure!(probe(address, topic)?.is_error(), "no schema checks {topic}");
+    Ok(())
+}
+
+/// Fails if the broker answers that nobody wants the topic.
+pub(super) fn ensure_wanted(address: SocketAddr, topic: &str) -> Result<()> {
+    ensure!(probe(address, topic)? == ReasonCode::Success, "nobody wants {topic}");
+    Ok(())
+}
+
+fn probe(address: SocketAddr, topic: &str) -> Result<ReasonCode> {
     let mut client = connect(address, "probe", Session::Clean)?;
     let invalid = Message::new(topic, b"\xff", QoS::AtLeastOnce);
     request::publish(V5, PacketId::MIN, invalid, client.output())?;
-    let ack = Ack::from_packet(&client.receive()?.packet()?);
-    ensure!(ack.is_some_and(|ack| ack.reason.is_error()), "no schema checks {topic}");
-    Ok(())
+    Ok(client.receive()?.ack()?.reason)
 }
 
 pub(crate) fn connect(

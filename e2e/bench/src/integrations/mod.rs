@@ -125,7 +125,11 @@ fn publish(broker: SocketAddr, messages: u32) -> Result<()> {
 }
 
 /// Messages a second during `work`, and the CPU-µs of process `pid` for each.
-fn timed(pid: u32, messages: u32, work: impl FnOnce() -> Result<()>) -> Result<[f64; 2]> {
+pub(crate) fn timed(
+    pid: u32,
+    messages: u32,
+    work: impl FnOnce() -> Result<()>,
+) -> Result<[f64; 2]> {
     let (before, start) = (usage(pid)?.cpu, Instant::now());
     work()?;
     let rate = f64::from(messages) / start.elapsed().as_secs_f64();

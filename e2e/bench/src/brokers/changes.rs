@@ -1,0 +1,55 @@
+//! Changes to a cluster that runs.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use broker_admin_api::{RemoveRequest, path};
+use broker_policy::{Acl, AclType, Policy, Record};
+
+use super::{ANSWERS_WITHIN, Brokers, accepted, join, until};
+
+impl Brokers {
+    /// Lets the user read the past of streams. Returns the cluster's new policy.
+    ///
+    /// # Errors
+    /// The cluster refuses the right, or does not enforce it in time.
+    pub fn allow_replay(&self, before: &Policy) -> Result<Policy> {
+        let role = before.records().records().find_map(|record| match &**record {
+            Record::Role(role) => Some(role.clone()),
+            _ => None,
+        });
+        let mut role = role.context("the policy has no role")?;
+        role.acls.push(Acl {
+            acl_type: AclType::Replay,
+            topic: "#".into(),
+            priority: 0,
+            allow: true,
+        });
+        let change = before.change(vec![Record::Role(role)], Vec::new())?;
+        accepted(&self.nodes[0], path::POLICY_CHANGES, &serde_json::to_string(&change)?)?;
+        for node in &self.nodes {
+            until(&format!("{} allows replay", node.name), || {
+                let policy = node.admin.status(ANSWERS_WITHIN)?.policy;
+                ensure!(policy.enforced_revision == change.to.to_string(), "{policy:?}");
+                Ok(())
+            })?;
+        }
+        Ok(before.apply(&change)?)
+    }
+
+    /// A follower loses its disk, and joins under a new identity.
+    ///
+    /// # Errors
+    /// The leader refuses a step, or the follower does not catch up `within` this time.
+    pub fn replace_disk(&mut self, leader: usize, follower: usize, within: Duration) -> Result<()> {
+        let [leader, node] = self.nodes.get_disjoint_mut([leader, follower])?;
+        let node_id = node.admin.status(ANSWERS_WITHIN)?.node_id;
+        node.kill();
+        let request = RemoveRequest { node_id, expected_membership_log_index: None };
+        accepted(leader, path::REMOVE, &serde_json::to_string(&request)?)?;
+        // Deleting gigabytes would hold up the disk that the other brokers share here.
+        std::fs::rename(node.data(), node.data().with_extension("lost"))?;
+        node.start()?;
+        join(leader, node, within)
+    }
+}

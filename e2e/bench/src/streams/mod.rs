@@ -1,0 +1,117 @@
+//! A stream beside a Kafka topic: writing, replay, a start at a time, and memory.
+
+mod crowd;
+mod dunlin;
+mod kafka;
+
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use clap::{ValueEnum, value_parser};
+use jiff::Timestamp;
+
+use crate::brokers::Brokers;
+use crate::integrations::timed;
+use crate::output::print_head;
+use crate::process::{allow_connections, binaries, usage};
+use crate::tally::median;
+
+const PAYLOAD_BYTES: usize = 256;
+/// The name of the stream, and of Kafka's topic.
+const NAME: &str = "bench";
+/// Starts at different times, for each length.
+const STARTS: u32 = 20;
+
+/// Measures a stream on one broker, beside a topic with one partition on one Kafka server.
+///
+/// One client writes messages of 256 bytes, and one reads them again. The servers run on loopback, one after the other. Each
+/// needs about 350 bytes for a message in the temporary folder. Kafka is left out without Java, kcat and `make test-tools`.
+#[derive(Clone, Debug, clap::Args)]
+pub struct StreamsArgs {
+    /// The servers to measure; default: all.
+    #[arg(value_enum)]
+    parts: Vec<Part>,
+    /// The folder with mqtt-broker; default: that of this program.
+    #[arg(long, value_name = "FOLDER")]
+    binaries: Option<PathBuf>,
+    /// Messages in the end. The first tenth warms the server up, and is the shorter length.
+    #[arg(long, default_value_t = 10_000_000, value_parser = value_parser!(u32).range(10_000..))]
+    messages: u32,
+    /// Readers that begin at the first message, beside live traffic.
+    #[arg(long, default_value_t = 1_000, value_parser = value_parser!(u16).range(1..))]
+    readers: u16,
+    /// The broker's workers; 0: one for each core.
+    #[arg(long, default_value_t = 1)]
+    workers: u16,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Part {
+    /// This broker. It syncs its log before each PUBACK.
+    Dunlin,
+    /// Kafka as it comes. It acknowledges from the page cache.
+    Kafka,
+    /// Kafka that syncs each batch before it acknowledges.
+    KafkaSynced,
+}
+
+/// A server with one empty stream or topic.
+trait Store {
+    fn pid(&self) -> Result<u32>;
+    /// Appends messages, and waits for their acknowledgements.
+    fn write(&self, messages: u32) -> Result<()>;
+    /// Reads so many messages from the first on.
+    fn replay(&self, messages: u32) -> Result<()>;
+    /// How long it takes to connect and to get the first message from a time.
+    fn first_from(&self, time: Timestamp) -> Result<Duration>;
+}
+
+/// `mqtt-bench streams`.
+///
+/// # Errors
+/// A server does not start, or a message is refused or missing.
+pub fn main(args: &StreamsArgs) -> Result<()> {
+    allow_connections(args.readers.into())?;
+    let program = binaries(args.binaries.as_deref())?.join("mqtt-broker");
+    for part in if args.parts.is_empty() { Part::value_variants() } else { &args.parts } {
+        print_head(&format!("{part:?}, messages of {PAYLOAD_BYTES} B"), &["what", "measured"]);
+        if *part == Part::Dunlin {
+            Brokers::on_loopback(&program, 1, args.workers, |brokers| {
+                let dunlin = dunlin::Dunlin::new(brokers)?;
+                measure(&dunlin, args.messages)?;
+                crowd::measure(&dunlin, args.readers)
+            })?;
+        } else if let Some(kafka) = kafka::start(*part == Part::KafkaSynced) {
+            measure(&kafka, args.messages)?;
+        }
+        println!();
+    }
+    Ok(())
+}
+
+fn measure(store: &impl Store, messages: u32) -> Result<()> {
+    let (pid, tenth) = (store.pid()?, messages / 10);
+    for (more, length) in [(tenth, tenth), (messages - tenth, messages)] {
+        let (since, started) = (Timestamp::now(), Instant::now());
+        print_rate(&format!("writing, up to {length}"), timed(pid, more, || store.write(more))?);
+        // Kafka's client stamps a message long before it is written, so late times have none.
+        let step = started.elapsed() / (2 * STARTS);
+        let wait = |n| Ok(store.first_from(since + step * n)?.as_secs_f64() * 1e3);
+        let waits = (0..STARTS).map(wait).collect::<Result<Vec<_>>>()?;
+        let (middle, most) = (median(&waits), waits.iter().copied().fold(0.0, f64::max));
+        println!("| the first from a time, of {length} | {middle:.1} ms, at most {most:.1} ms |");
+        print_rate(&format!("replay of {length}"), timed(pid, length, || store.replay(length))?);
+        print_memory(&format!("after that, with {length}"), pid)?;
+    }
+    Ok(())
+}
+
+fn print_rate(what: &str, [rate, micros]: [f64; 2]) {
+    println!("| {what} | {rate:.0} a second, {micros:.2} µs of the server's CPU each |");
+}
+
+fn print_memory(when: &str, pid: u32) -> Result<()> {
+    println!("| memory {when} | {} MB |", usage(pid)?.resident_bytes / 1_000_000);
+    Ok(())
+}
