@@ -53,11 +53,13 @@ pub enum Count {
     AgainstSchema,
     PassedSchema,
     Wills,
+    Replayed,
+    ReadersOvertaken,
 }
 
 impl Count {
     /// All, in the order in which they are printed.
-    pub const ALL: [Self; 46] = [
+    pub const ALL: [Self; 48] = [
         Self::Killed,
         Self::AllKilled,
         Self::DiskLost,
@@ -104,6 +106,8 @@ impl Count {
         Self::AgainstSchema,
         Self::PassedSchema,
         Self::Wills,
+        Self::Replayed,
+        Self::ReadersOvertaken,
     ];
 
     /// In words.
@@ -156,6 +160,8 @@ impl Count {
             Self::AgainstSchema => "messages that an enforced schema had to stop",
             Self::PassedSchema => "messages that arrived on the topics of schemas",
             Self::Wills => "wills whose order was checked",
+            Self::Replayed => "messages read from streams",
+            Self::ReadersOvertaken => "readers that retention overtook",
         }
     }
 }

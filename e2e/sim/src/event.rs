@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_core::types::{Claim, NodeId, QoS};
+use test_kit::replays::Place;
 
 use crate::count::Count;
 
@@ -99,6 +100,10 @@ pub(crate) enum Event {
     WillOwed { message: MessageId },
     /// A subscriber has a device's announcement or will.
     Presence { client: Client, is_durable: bool, message: MessageId },
+    /// A reader of a stream begins. Its name tells its role.
+    Reads { reader: Client },
+    /// It has a message.
+    Read { reader: Client, place: Place, message: MessageId },
     /// What a new Subscription finds on a node, when all is over.
     Retained { node: NodeId, found: Vec<MessageId> },
 }
@@ -163,6 +168,10 @@ impl fmt::Display for Event {
             Self::Arrived { message } => write!(f, "inspector receives {message}"),
             Self::WillOwed { message } => write!(f, "{message} is a will that must come"),
             Self::Presence { client, message, .. } => write!(f, "{client} sees {message}"),
+            Self::Reads { reader } => write!(f, "{reader} begins to read"),
+            Self::Read { reader, place, message } => {
+                write!(f, "{reader} reads {message}, {place:?}")
+            }
             Self::Retained { node, found } => {
                 write!(f, "{node} has retained")?;
                 found.iter().try_for_each(|message| write!(f, " {message}"))

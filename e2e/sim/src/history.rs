@@ -68,6 +68,11 @@ impl History {
         });
     }
 
+    /// What an invariant still waits for.
+    pub(crate) fn awaited(&self) -> Option<String> {
+        self.with(|state| state.invariants.iter().find_map(|invariant| invariant.awaited()))
+    }
+
     /// Nothing more happens: looks at the whole.
     pub(crate) fn end(&self) {
         self.with(|state| {

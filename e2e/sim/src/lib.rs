@@ -33,6 +33,7 @@ mod random;
 mod scenario;
 mod schemas;
 mod segments;
+mod streams;
 mod worker;
 mod world;
 

@@ -163,6 +163,14 @@ pub(crate) async fn establish(cluster: &Cluster) {
     enforced(cluster, revision, &[]).await;
 }
 
+/// Lets everybody read the past of streams.
+pub(crate) async fn allow_replay(cluster: &Cluster) {
+    let roles = vec![RoleAssignment::new("replay")];
+    let group = Record::Group(Group { name: "everybody".to_owned(), roles, ..Group::default() });
+    let revision = sync(cluster, &[role("replay", AclType::Replay, "#", true), group]).await;
+    enforced(cluster, revision, &[]).await;
+}
+
 /// Removes one right for good. Then it revokes and grants another, again and again.
 pub(crate) async fn keep_changing(cluster: Cluster, mut random: Random) {
     sleep(random.millis(1500, 5000)).await;

@@ -16,7 +16,7 @@ use crate::history::History;
 use crate::network::Network;
 use crate::node::keep_running;
 use crate::random::Random;
-use crate::{faults, feeds, invariant, liveness, membership, policy, scenario, schemas};
+use crate::{faults, feeds, invariant, liveness, membership, policy, scenario, schemas, streams};
 
 /// How many brokers a cluster has, by its seed: more than three are three voters, and others.
 const BROKERS: [usize; 6] = [3, 3, 3, 4, 4, 5];
@@ -35,6 +35,9 @@ const LEAVES_PERCENT: u64 = 25;
 
 /// One of so many seeds has feeds, unless its sessions are in memory.
 const FEEDS_EVERY: u64 = 4;
+
+/// Of every eight seeds, these have streams, unless their sessions are in memory.
+const STREAMS_AT: [u64; 2] = [2, 3];
 
 /// One of so many seeds has devices whose wills are checked.
 const PRESENCE_EVERY: u64 = 3;
@@ -115,7 +118,8 @@ async fn play(seed: u64, network: Network, history: &History) {
     spawn(keep_running(cluster.clone()));
     spawn(membership::keep(cluster.clone()));
     let has_feeds = seed % FEEDS_EVERY == FEEDS_EVERY - 1 && !is_in_memory;
-    if let Some(missing) = begin(&cluster, &mut random, &numbers, has_feeds).await {
+    let has_streams = STREAMS_AT.contains(&(seed % 8)) && !is_in_memory;
+    if let Some(missing) = begin(&cluster, &mut random, &numbers, has_feeds, has_streams).await {
         return history.violate(format!("liveness, at the beginning: {missing}"));
     }
     let mut ledger = None;
@@ -147,6 +151,9 @@ async fn play(seed: u64, network: Network, history: &History) {
     if let Some(missing) = liveness::working(&cluster, &mut random, &numbers).await {
         history.violate(format!("liveness: {missing}"));
     }
+    if has_streams && let Some(missing) = streams::rest(&cluster, seed, &numbers).await {
+        history.violate(missing);
+    }
     if random.percent(LEAVES_PERCENT) {
         leave(&cluster, &mut random, &numbers).await;
     }
@@ -165,6 +172,7 @@ async fn begin(
     random: &mut Random,
     numbers: &Numbers,
     has_feeds: bool,
+    has_streams: bool,
 ) -> Option<String> {
     let missing = liveness::serving(cluster).await;
     if missing.is_some() {
@@ -172,6 +180,11 @@ async fn begin(
     }
     policy::establish(cluster).await;
     if has_feeds && let missing @ Some(_) = feeds::start(cluster).await {
+        return missing;
+    }
+    if has_streams
+        && let missing @ Some(_) = streams::start(cluster, random.number(), numbers).await
+    {
         return missing;
     }
     spawn(policy::keep_changing(cluster.clone(), Random::new(random.number(), "policy")));

@@ -26,7 +26,7 @@ fn nothing_is_wrong(seeds: std::ops::Range<u64>) -> Counts {
 #[test]
 fn the_same_seed_gives_the_same_down_to_each_frame_and_another_one_another() {
     let mut hashes = Vec::new();
-    for seed in [7, 8, 12] {
+    for seed in [7, 8, 10] {
         let (first, second) = (run(seed), run(seed));
         assert!(first.trace == second.trace, "the traces of seed {seed} differ");
         assert_eq!(first.hash, second.hash, "what the network carried under seed {seed} differs");
@@ -52,6 +52,8 @@ fn nothing_is_wrong_under_the_first_seeds() {
         Count::AgainstSchema,
         Count::PassedSchema,
         Count::Wills,
+        Count::Replayed,
+        Count::ReadersOvertaken,
     ] {
         assert!(counts.get(count) > 0, "no {}", count.name());
     }

@@ -2,10 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use test_kit::replays::{Place, Replays};
+
 use super::fencing::Fencing;
 use super::history::Event;
 use super::ownership::Ownership;
 use super::versions::Versions;
+use super::wills::Wills;
 
 /// What a publisher knows of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,6 +22,8 @@ enum Fate {
 #[derive(Debug, Default)]
 struct Flow {
     qos: u8,
+    /// Whether the streams keep it.
+    is_kept: bool,
     fates: Vec<Fate>,
     /// The first message that was sent when all faults were over, once they are.
     ready_from: Option<usize>,
@@ -85,6 +90,8 @@ pub(super) struct Checker {
     ownership: Ownership,
     fencing: Fencing,
     pub(super) versions: Versions,
+    pub(super) replays: Replays,
+    pub(super) wills: Wills,
     acknowledged_at: Option<u64>,
     is_healed: bool,
     pub(super) counts: Counts,
@@ -99,6 +106,7 @@ impl Checker {
         self.ownership.observe(at, event)?;
         self.fencing.observe(at, event)?;
         self.versions.observe(event)?;
+        self.wills.observe(event)?;
         match event {
             Event::Connected { client, is_session_present, .. } => {
                 self.counts.connections += 1;
@@ -135,15 +143,23 @@ impl Checker {
             Event::Received { client, flow, number, .. } => {
                 return self.receive(client, *flow, *number);
             }
+            Event::Kept { flow } => self.flows.entry(*flow).or_default().is_kept = true,
+            Event::Reads { reader } => self.replays.expect(reader),
+            Event::Read { reader, id, missed, flow, number } => {
+                let place = Place { id: *id, missed: *missed };
+                return self.replays.read(reader, place, &(flow.to_string(), *number));
+            }
             Event::Ready => {
                 for flow in self.flows.values_mut() {
                     flow.ready_from = Some(flow.fates.len());
                 }
             }
             Event::Healed => self.is_healed = true,
-            Event::Ended => return self.end(),
+            Event::Ended => return self.end().and_then(|()| self.replays.verdict()),
             Event::Rejoining { .. } => self.counts.fenced = self.fencing.fenced,
             Event::Alive { .. }
+            | Event::WillOwed { .. }
+            | Event::WillArrived { .. }
             | Event::Swapping { .. }
             | Event::Parted { .. }
             | Event::FaultBegan { .. }
@@ -172,6 +188,9 @@ impl Checker {
     }
 
     fn answer(&mut self, flow: u32, number: u64, fate: Fate) {
+        if fate == Fate::Acknowledged && self.flows.get(&flow).is_some_and(|it| it.is_kept) {
+            self.replays.acknowledge((flow.to_string(), number), self.is_qos2(flow));
+        }
         let fates = self.flows.get_mut(&flow).map(|flow| &mut flow.fates);
         if let Some(known) = fates.and_then(|fates| fates.get_mut(number as usize)) {
             *known = fate;
@@ -241,9 +260,10 @@ impl Checker {
         }
     }
 
-    /// Messages whose answer or arrival is still due.
+    /// Messages whose answer or arrival is still due. All that the streams owe counts as one.
     pub(super) fn due(&self) -> usize {
-        self.unanswered().count() + self.undelivered().count()
+        let unread = usize::from(self.replays.verdict().is_err());
+        self.unanswered().count() + self.undelivered().count() + self.wills.due().count() + unread
     }
 
     /// Flows of which nothing was acknowledged that was sent when all faults were over.

@@ -11,7 +11,7 @@ use super::network::is_left_over;
 use crate::program::run;
 
 /// Room for logs, snapshots, and several times what the run keeps.
-const DISK_MEBIBYTES: u32 = 256;
+const DISK_MEBIBYTES: u32 = 512;
 /// What fills a disk.
 const FILLER: &str = "filler";
 

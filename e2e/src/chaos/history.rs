@@ -70,6 +70,16 @@ pub(super) enum Event {
         number: u64,
         id: Option<u64>,
     },
+    /// The streams keep this flow, from its first message on.
+    Kept { flow: u32 },
+    /// A reader of a stream begins. Its name tells its role.
+    Reads { reader: String },
+    /// It has a message, and was told that it has missed so many before it.
+    Read { reader: String, id: u64, missed: u64, flow: u32, number: u64 },
+    /// A device that never comes back was let in with a will.
+    WillOwed { device: u64 },
+    /// That will has reached a durable session.
+    WillArrived { device: u64 },
     /// PINGRESP has come to a PINGREQ that was written at `pinged_at`, in microseconds from the start.
     Alive { client: String, connection: u64, pinged_at: u64 },
     /// A fault is about to begin that these brokers suffer from.

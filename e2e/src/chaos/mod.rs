@@ -15,6 +15,7 @@ mod run;
 mod swapper;
 mod targets;
 mod versions;
+mod wills;
 
 #[cfg(test)]
 mod checker_test;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 
 use super::ChaosArgs;
 use super::client::{Clients, Shared};
@@ -114,9 +114,10 @@ fn in_folder(
     let targets = Targets::start(&injector.brokers, &shared, injector.host(), program, folder)?;
     let started = Instant::now();
     let mut run = Run { injector, shared: Arc::clone(&shared), interrupted, started, fault: 0 };
-    let clients = Clients::start(&shared, seed)?;
+    let mut clients = Clients::start(&shared, seed)?;
     println!("{:7.1} s  all brokers serve, all clients are there", run.seconds());
-    let done = run.wait(CALM).and_then(|()| run.rounds(&rounds)).and_then(|()| run.heal());
+    let done = run.wait(CALM).and_then(|()| run.rounds(&rounds)).and_then(|()| run.replace_disk());
+    let done = done.and_then(|()| clients.read_every_copy(seed)).and_then(|()| run.heal());
     drop((clients, targets));
     run.panics();
     shared.history.flush()?;
@@ -198,6 +199,22 @@ impl Run<'_> {
             self.shared.history.record(Event::Parted { node: fault.node });
         }
         Ok(number)
+    }
+
+    /// The last fault: a follower loses its disk and joins again, under traffic.
+    fn replace_disk(&mut self) -> Result<()> {
+        if self.is_over() {
+            return Ok(());
+        }
+        self.until_ready();
+        let leader = self.injector.brokers.leader(READY_WITHIN).context("no broker leads")?;
+        let (fault, node) = (self.fault + 1, (leader + 1) % self.shared.addresses.len());
+        let what = format!("broker {node} joins with an empty disk");
+        println!("{:7.1} s  {what}", self.seconds());
+        self.shared.history.record(Event::FaultBegan { fault, nodes: vec![node], what });
+        self.injector.brokers.replace_disk(leader, node, READY_WITHIN)?;
+        self.shared.history.record(Event::FaultEnded { fault });
+        Ok(())
     }
 
     /// Waits, and looks whether a broker ends by itself.
@@ -300,5 +317,8 @@ impl Run<'_> {
         );
         let (swaps, seen) = self.shared.history.look(|checker| checker.versions.counts());
         println!("the extension: {swaps} swaps; messages have passed {seen} versions");
+        let (stored, overtaken) = self.shared.history.look(|checker| checker.replays.counts());
+        println!("the streams: {stored} messages; a reader was overtaken {overtaken} times");
+        println!("{} wills", self.shared.history.look(|checker| checker.wills.arrived.len()));
     }
 }

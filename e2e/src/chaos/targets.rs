@@ -1,4 +1,4 @@
-//! Two rules and a bridge that get every message, and the targets that note what arrives.
+//! Two rules and a bridge that get every message, and the targets that note what arrives. Also the streams.
 //!
 //! The rules post to a web service in this process. The bridge leads to a fourth broker, whose own
 //! rule posts there too. No fault hits that broker.
@@ -9,12 +9,13 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use broker_pipeline::{BridgeRecord, RuleRecord, SinkRecord};
+use broker_pipeline::{BridgeRecord, RuleRecord, SinkRecord, StreamRecord};
 use broker_policy::Record;
 use mqtt_bench::brokers::{Brokers, ClusterSettings, Place};
 use mqtt_bench::stamp::Stamp;
 use serde::Deserialize;
 use serde_json::{from_value, json};
+use test_kit::replays::{GROUP, SHORT, WHOLE};
 use test_servers::{Request, Web};
 
 use super::client::{Shared, TOPICS};
@@ -24,6 +25,8 @@ use super::swapper::{self, Swapper};
 /// Each rule's name, and whether it is ordered.
 const RULES: [(&str, bool); 2] = [("spread-rule", false), ("ordered-rule", true)];
 const BRIDGE: &str = "bridge";
+/// The flows that the streams keep: one of each QoS, of two publishers.
+const KEPT: [u32; 2] = [0, 3];
 
 /// The targets. They stop when this is dropped.
 pub(super) struct Targets {
@@ -41,7 +44,7 @@ struct Row {
 }
 
 impl Targets {
-    /// Starts the targets on `host`, and gives `cluster` its rules, its bridge and its extension.
+    /// Starts the targets on `host`, and gives `cluster` its rules, its bridge, its streams and its extension.
     ///
     /// # Errors
     /// The far broker or an integration does not start.
@@ -69,7 +72,10 @@ impl Targets {
             records.push(rule(name, is_ordered, TOPICS)?);
         }
         records.extend(swapper::records(0)?);
-        let swapper = Swapper::start(cluster, cluster.integrate(records)?, shared);
+        records.extend([stream(WHOLE, 1 << 28, &[GROUP])?, stream(SHORT, 1 << 16, &[])?]);
+        let policy = cluster.allow_replay(&cluster.integrate(records)?)?;
+        let swapper = Swapper::start(cluster, policy, shared);
+        KEPT.into_iter().for_each(|flow| shared.history.record(Event::Kept { flow }));
         for (route, is_ordered) in RULES.into_iter().chain([(BRIDGE, true)]) {
             shared.history.record(Event::Integrated { route: route.into(), is_ordered });
         }
@@ -104,6 +110,18 @@ fn rule(name: &str, is_ordered: bool, filter: &str) -> Result<Record> {
         "actions": [{"sink": {"name": "web"}}],
     });
     Ok(Record::of(&RuleRecord(from_value(spec)?))?)
+}
+
+fn stream(name: &str, bytes: u64, groups: &[&str]) -> Result<Record> {
+    let group =
+        |name| json!({"name": name, "start": "first", "ack_timeout_seconds": 3, "tries_max": 100});
+    let spec = json!({
+        "name": name,
+        "topics": KEPT.map(|flow| format!("chaos/{flow}")),
+        "retention": {"bytes": bytes},
+        "groups": Vec::from_iter(groups.iter().map(group)),
+    });
+    Ok(Record::of(&StreamRecord(from_value(spec)?))?)
 }
 
 fn bridge(far: &Brokers) -> Result<Record> {

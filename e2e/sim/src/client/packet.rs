@@ -1,6 +1,7 @@
 //! Packets of the server, as clients keep them.
 
 use mqtt_client::{Ack, Packet, PacketId, QoS};
+use test_kit::replays::Place;
 
 use super::message_of;
 use crate::event::MessageId;
@@ -18,6 +19,13 @@ pub(super) enum Incoming {
         is_retained: bool,
         packet_id: Option<PacketId>,
     },
+    /// A PUBLISH from a stream.
+    Streamed {
+        message: MessageId,
+        place: Place,
+        qos: QoS,
+        packet_id: Option<PacketId>,
+    },
     Ack(Ack),
     SubAck {
         is_granted: bool,
@@ -33,12 +41,14 @@ impl Incoming {
                 let session_present = ack.session_present;
                 Self::ConnAck { reason: ack.reason_code.as_u8(), session_present }
             }
-            Packet::Publish(publish) => Self::Publish {
-                message: message_of(publish.topic, publish.payload),
-                qos: publish.qos,
-                is_retained: publish.retain,
-                packet_id: publish.packet_id,
-            },
+            Packet::Publish(publish) => {
+                let message = message_of(publish.topic, publish.payload);
+                let (qos, packet_id) = (publish.qos, publish.packet_id);
+                match Place::of(publish.properties.user_properties.iter()) {
+                    Some(place) => Self::Streamed { message, place, qos, packet_id },
+                    None => Self::Publish { message, qos, is_retained: publish.retain, packet_id },
+                }
+            }
             Packet::SubAck(ack) => {
                 Self::SubAck { is_granted: ack.reason_codes.iter().all(|code| code.as_u8() < 0x80) }
             }

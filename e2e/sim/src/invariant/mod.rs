@@ -14,6 +14,7 @@ mod refused_is_not_delivered;
 mod removed_right_ends;
 mod retained_is_committed;
 mod session_expiry;
+mod streams;
 mod wills;
 
 use crate::count::Tally;
@@ -33,6 +34,11 @@ pub(crate) trait Invariant: Send {
     fn observe(&mut self, event: &Event) -> Result<(), String> {
         let _ = event;
         Ok(())
+    }
+
+    /// What is missing but may still be on its way. The cluster is not at rest before it has come.
+    fn awaited(&self) -> Option<String> {
+        None
     }
 
     /// Looks at the whole, when the cluster has healed and is quiet.
@@ -62,6 +68,7 @@ pub(crate) fn all(network: &Network, tally: &Tally) -> Vec<Box<dyn Invariant>> {
         Box::new(removed_right_ends::RemovedRightEnds::default()),
         Box::new(acknowledged_is_delivered::AcknowledgedIsDelivered),
         Box::new(retained_is_committed::RetainedIsCommitted),
+        Box::new(streams::Streams::new(tally.clone())),
         Box::new(wills::Wills::new(tally.clone())),
     ]
 }

@@ -35,14 +35,22 @@ pub(super) struct Link {
 impl Link {
     /// Connects to a session that goes on.
     pub(super) fn open(address: SocketAddr, client_id: &str, login: &Login) -> Result<Self> {
+        let session = Session::Resumed { seconds: SESSION_SECONDS };
+        Self::open_with(address, Options::new(client_id).session(session), login)
+    }
+
+    /// Connects with any session and will.
+    pub(super) fn open_with(
+        address: SocketAddr,
+        options: Options<'_>,
+        login: &Login,
+    ) -> Result<Self> {
         let tcp = TcpStream::connect_timeout(&address, CONNECTS_WITHIN)?;
         tcp.set_nodelay(true)?;
         tcp.set_write_timeout(Some(CONNECTS_WITHIN))?;
         tcp.set_read_timeout(Some(SILENT_MAX))?;
         let mut connection = BlockingConnection::new(tcp, ProtocolVersion::V5);
-        let session = Session::Resumed { seconds: SESSION_SECONDS };
-        let options = Options::new(client_id).keep_alive(KEEP_ALIVE).session(session);
-        let accepted = connection.connect(&login.add_to(options))?;
+        let accepted = connection.connect(&login.add_to(options.keep_alive(KEEP_ALIVE)))?;
         Ok(Self {
             connection,
             heard_at: Instant::now(),

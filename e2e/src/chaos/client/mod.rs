@@ -1,7 +1,9 @@
 //! Clients that go on whatever happens: each to any broker, and to another one when its connection breaks.
 
 mod link;
+mod mortal;
 mod publisher;
+mod replayer;
 mod subscriber;
 mod wanderer;
 
@@ -9,14 +11,16 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use mqtt_bench::target::Login;
+use test_kit::replays::Role;
 
 use super::history::{Event, History};
 use super::random::Random;
 use link::Link;
+use replayer::Replayer;
 
 /// Publishers; each has a flow of QoS 1 and one of QoS 2.
 const PUBLISHERS: u32 = 3;
@@ -30,6 +34,8 @@ const WANDERERS: u32 = 2;
 const GROUP: &str = "crew";
 /// What everybody subscribes to; the rest of a topic is its flow.
 pub(super) const TOPICS: &str = "chaos/#";
+/// A will's topic is this and its device's number.
+const WILLS: &str = "wills/";
 /// Pause before a broker that can't be reached is tried again.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
@@ -45,6 +51,14 @@ pub(super) struct Shared {
 }
 
 impl Shared {
+    /// Waits, unless the run comes to its end.
+    fn pause(&self, time: Duration) {
+        let until = Instant::now() + time;
+        while Instant::now() < until && !self.is_stopped() && !self.is_healed() {
+            std::thread::sleep(RETRY_PAUSE);
+        }
+    }
+
     pub(super) fn is_healed(&self) -> bool {
         self.is_healed.load(Ordering::Relaxed)
     }
@@ -96,7 +110,25 @@ impl Clients {
             let (shared, random) = (Arc::clone(shared), purpose(seed, 300 + number));
             clients.spawn(move || wanderer::run(&shared, random, number))?;
         }
+        for (number, role) in Role::CAST.into_iter().enumerate() {
+            clients.replay(seed, role, number, None)?;
+        }
+        let (shared, random) = (Arc::clone(shared), purpose(seed, 500));
+        clients.spawn(move || mortal::run(&shared, random))?;
         Ok(clients)
+    }
+
+    /// Starts one more reader at each broker, which reads that broker's copy from the first message.
+    pub(super) fn read_every_copy(&mut self, seed: u64) -> Result<()> {
+        (0..self.shared.addresses.len()).try_for_each(|node| {
+            self.replay(seed, Role::Resuming, Role::CAST.len() + node, Some(node))
+        })
+    }
+
+    fn replay(&mut self, seed: u64, role: Role, number: usize, only: Option<usize>) -> Result<()> {
+        let (shared, random) = (Arc::clone(&self.shared), purpose(seed, 400 + number as u32));
+        shared.history.record(Event::Reads { reader: role.name(number) });
+        self.spawn(move || Replayer::new(&shared, random, role, number).run(only))
     }
 
     fn spawn(&mut self, run: impl FnOnce() + Send + 'static) -> Result<()> {

@@ -9,12 +9,14 @@ use mqtt_client::ProtocolVersion::V5;
 use mqtt_client::{Ack, Error, Inbox, Packet, PacketId, QoS, ReasonCode, request};
 
 use super::link::Link;
-use super::{Identity, Shared, TOPICS};
+use super::{Identity, Shared, TOPICS, WILLS};
 use crate::chaos::history::Event;
 use crate::chaos::random::Random;
 
 /// How long a client waits for packets before it looks at the clock.
 const TURN: Duration = Duration::from_millis(20);
+/// The subscriber that also gets the wills.
+const REGISTRAR: &str = "subscriber-0";
 
 struct Subscriber<'a> {
     identity: Identity<'a>,
@@ -44,7 +46,7 @@ pub(super) fn run(
         let may_move = served.is_ok() && !shared.is_stopped();
         if may_move && subscriber.identity.random.once_in(3) {
             drop(link);
-            subscriber.sleep();
+            shared.pause(subscriber.identity.random.millis(500..5_000));
         } else if may_move {
             // The old connection stands until the new one does, and nothing more is read from it.
             next = subscriber.identity.connect().map(|(link, _)| link);
@@ -69,26 +71,21 @@ impl Subscriber<'_> {
     }
 
     fn subscribe(&mut self, link: &mut Link) -> Result<()> {
-        let filter = match &self.group {
-            Some(group) => format!("$share/{group}/{TOPICS}"),
-            None => TOPICS.to_owned(),
+        let filters = match &self.group {
+            Some(group) => vec![format!("$share/{group}/{TOPICS}")],
+            None if self.identity.client == REGISTRAR => vec![TOPICS.into(), format!("{WILLS}#")],
+            None => vec![TOPICS.into()],
         };
-        request::subscribe(V5, PacketId::MIN, &[filter], QoS::ExactlyOnce, link.output())?;
+        request::subscribe(V5, PacketId::MIN, &filters, QoS::ExactlyOnce, link.output())?;
         let codes = link.answer()?.suback()?;
-        ensure!(codes.iter().eq([ReasonCode::GrantedQoS2]), "SUBSCRIBE is answered by {codes:?}");
+        ensure!(
+            codes.iter().all(|code| code == ReasonCode::GrantedQoS2),
+            "SUBSCRIBE is answered by {codes:?}"
+        );
         self.is_subscribed = true;
         let (client, group) = (self.identity.client.clone(), self.group.clone());
         self.identity.shared.history.record(Event::Subscribed { client, group });
         Ok(())
-    }
-
-    /// Away for a while: what comes is kept for it.
-    fn sleep(&mut self) {
-        let until = Instant::now() + self.identity.random.millis(500..5_000);
-        let shared = self.identity.shared;
-        while Instant::now() < until && !shared.is_stopped() && !shared.is_healed() {
-            std::thread::sleep(TURN);
-        }
     }
 }
 
@@ -101,6 +98,13 @@ fn take(
 ) -> Result<()> {
     let ack = match packet {
         Packet::PubRel(release) => inbox.release(release.packet_id),
+        Packet::Publish(will) if will.topic.starts_with(WILLS) => {
+            if inbox.receive(will.qos, will.packet_id) {
+                let device = will.topic[WILLS.len()..].parse()?;
+                shared.history.record(Event::WillArrived { device });
+            }
+            Ack::for_publish(will.qos, will.packet_id).context("QoS 0")?
+        }
         Packet::Publish(publish) => {
             let stamp = Stamp::read(publish.payload).context("a message of another test")?;
             let ack = Ack::for_publish(publish.qos, publish.packet_id).context("QoS 0")?;

@@ -1,0 +1,72 @@
+//! Two streams with their readers and a group. The invariant `streams` checks what they see.
+
+use std::time::Duration;
+
+use broker_cluster::feeds::Feeds;
+use broker_core::streams::{GroupSpec, GroupStart, StreamSpec};
+use test_kit::replays::{GROUP, Role, SHORT, WHOLE};
+
+use crate::client::{Numbers, Replayer};
+use crate::cluster::Cluster;
+use crate::environment::{sleep, spawn};
+use crate::liveness::within;
+use crate::policy;
+
+/// What the streams keep. Sessions want the first from the start, and the second only later.
+pub(crate) const PREFIXES: [&str; 2] = ["t/", "late/0/"];
+
+/// A few seconds of messages.
+const SHORT_BYTES: u64 = 2 << 10;
+/// More than a run writes, but so little that its chunks are small.
+const WHOLE_BYTES: u64 = 64 << 10;
+
+/// How long the streams may take to be in force, and the readers to have everything.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// Puts the streams in force and starts the readers; what is missing when the time is up.
+pub(crate) async fn start(cluster: &Cluster, seed: u64, numbers: &Numbers) -> Option<String> {
+    spawn(declare(cluster.clone()));
+    let without = || cluster.nodes().into_iter().find(|it| it.meta.sessions().streams().is_empty());
+    let missing = within(PATIENCE, || Some(format!("{} has no streams", without()?.id))).await;
+    if missing.is_none() {
+        policy::allow_replay(cluster).await;
+        for (number, role) in Role::CAST.into_iter().enumerate() {
+            Replayer::new(cluster, role, number, seed).start(None, numbers);
+        }
+    }
+    missing
+}
+
+/// Reads each broker's copy from the first message, and waits for all readers; what is wrong then.
+pub(crate) async fn rest(cluster: &Cluster, seed: u64, numbers: &Numbers) -> Option<String> {
+    for place in 0..cluster.size() {
+        let reader = Replayer::new(cluster, Role::Resuming, Role::CAST.len() + place, seed);
+        reader.start(Some(place), numbers);
+    }
+    within(PATIENCE, || cluster.history.awaited()).await
+}
+
+async fn declare(cluster: Cluster) {
+    let group = GroupSpec {
+        name: GROUP.to_owned(),
+        start: GroupStart::First,
+        ack_timeout_millis: 2_000,
+        tries_max: 100,
+    };
+    let spec = |name: &str, bytes_max, groups| StreamSpec {
+        name: name.to_owned(),
+        filters: PREFIXES.map(|prefix| format!("{prefix}#")).into(),
+        bytes_max,
+        age_millis_max: None,
+        refuses: false,
+        groups,
+    };
+    let specs = vec![spec(SHORT, SHORT_BYTES, Vec::new()), spec(WHOLE, WHOLE_BYTES, vec![group])];
+    while let Some(node) = cluster.node(0) {
+        let feeds = Feeds::new(node.meta.clone(), cluster.place(0, |host| host.clock));
+        if feeds.streams().declare(1, specs.clone()).await.is_ok() {
+            return;
+        }
+        sleep(Duration::from_millis(100)).await;
+    }
+}
