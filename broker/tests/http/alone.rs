@@ -163,3 +163,20 @@ fn a_new_connection_does_not_renew_a_quota() {
     assert_eq!(column(&curl.post("/topics", &batch), "status"), json!([202, 429]));
     check(&curl.post("/topics/a", "x"), 429, "retry-after: ");
 }
+
+#[test]
+fn a_stream_keeps_a_keyed_message_once_and_one_that_it_refuses_reaches_nobody() {
+    let table =
+        "[[stream]]\nname = 's'\ntopics = ['t']\nretention.bytes = 65536\nwhen_full = 'refuse'";
+    let Some((broker, curl, _)) = single(table) else { return };
+    let large = "x".repeat(40_000);
+    for text in ["OK", "repeated"] {
+        check(&curl.key("a").post("/topics/t?qos=1", &large), 200, text);
+    }
+    check(&curl.post("/topics/t?qos=1", &large), 429, "full");
+    let mut device = broker.subscriber("#");
+    check(&curl.key("b").post("/topics/t?qos=1&retain=true", &large), 429, "full");
+    check(&curl.get("/retained/t"), 404, "");
+    check(&curl.key("b").post("/topics/other", "x"), 200, "");
+    assert_eq!(device.message().0, "other");
+}

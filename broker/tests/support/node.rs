@@ -123,6 +123,12 @@ fn listeners(options: &Options) -> Arc<[Listener]> {
         .collect()
 }
 
+fn handle(number: u8) -> (WorkerHandle, mpsc::Receiver<ToWorker>) {
+    let (inbox, queue) = mpsc::channel(WORKER_QUEUE_MESSAGES_MAX);
+    let (counters, lease) = Default::default();
+    (WorkerHandle { id: WorkerId(number), inbox, counters, lease }, queue)
+}
+
 impl Node {
     pub(crate) fn start(options: Options) -> Self {
         let folder = tempfile::tempdir().unwrap();
@@ -131,12 +137,7 @@ impl Node {
         let tls = Arc::new(TlsStore::load(files.unwrap()).unwrap());
         let listeners = listeners(&options);
         let (hub, hub_queue) = mpsc::channel(options.hub_queue);
-        let worker = |number| {
-            let (inbox, queue) = mpsc::channel(WORKER_QUEUE_MESSAGES_MAX);
-            let (counters, lease) = Default::default();
-            (WorkerHandle { id: WorkerId(number), inbox, counters, lease }, queue)
-        };
-        let (workers, inboxes): (Vec<_>, Vec<_>) = (0..options.workers).map(worker).unzip();
+        let (workers, inboxes): (Vec<_>, Vec<_>) = (0..options.workers).map(handle).unzip();
         let workers: Arc<[WorkerHandle]> = workers.into();
         let shared = WorkerShared {
             control: None,

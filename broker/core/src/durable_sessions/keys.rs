@@ -161,7 +161,11 @@ impl Applying<'_> {
     ) -> OperationOutcome {
         let Some(topic) = form.topic() else { return OperationOutcome::Malformed };
         let message = Arc::new(form.message());
-        if message.retain() && !self.retain(&message) {
+        let for_feeds = (!topic.starts_with(EVENTS_PREFIX)).then(|| stamp.clone());
+        // `publish` would give the message to feeds before it knows whether it can be retained.
+        if message.retain()
+            && (self.is_refused_by_stream(topic, form, stamp) || !self.retain(&message))
+        {
             return OperationOutcome::Full;
         }
         let mut route = DurableRoute::default();
@@ -172,7 +176,6 @@ impl Applying<'_> {
         let groups =
             served.iter().map(|key| GroupForm { has_live: live.contains(&&**key), ..next_of(key) });
         let receivers = Receivers { shards: route.shards, groups: groups.collect(), served: None };
-        let for_feeds = (!topic.starts_with(EVENTS_PREFIX)).then(|| stamp.clone());
         let outcome = self.publish(None, receivers, false, form, for_feeds);
         if outcome != OperationOutcome::Done && !message.retain() {
             return outcome;

@@ -62,7 +62,6 @@ impl Engine {
         {
             session.connection = Some(slot_of(id));
             (connection.session, connection.stage) = (Some(slot), Stage::Open);
-            self.counters.clients_connected += 1;
         }
         self.deliveries().send_connack(id, slot, &pending, 0);
         self.resume(now, id);

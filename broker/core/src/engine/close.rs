@@ -93,7 +93,7 @@ impl Engine {
             self.effects.push(Effect::Withdraw { connection: id, client_id });
         }
         if let Some(slot) = session {
-            self.counters.clients_connected -= 1;
+            self.counters.clients_connected -= u64::from(!self.callers.contains_key(&id));
             self.leave_gate(now, id, slot);
         }
         self.leave_hooks(id);

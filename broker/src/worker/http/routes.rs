@@ -37,6 +37,10 @@ const SMALL_BODY_BYTES: usize = 16 << 10;
 /// A body gets a millisecond more for so many bytes, so a large one can come over a slow line.
 const BODY_BYTES_PER_MILLI: usize = 16;
 
+/// Repeated lines use the quota too, so the same batch might never get further.
+const QUOTA_IN_BATCH: &str = "the user's quota is used up: repeat the batch later, with empty lines \
+                              in place of those that succeeded";
+
 /// What holds for all messages of one request.
 struct Call<'a> {
     shared: &'a HttpShared,
@@ -242,7 +246,12 @@ impl Call<'_> {
         }
         let packet = message.packet(id, &self.limits)?;
         if let Some(quotas) = &self.quotas {
-            self.shared.charge(self.now, self.account, quotas, packet.len())?;
+            self.shared.charge(self.now, self.account, quotas, packet.len()).map_err(|answer| {
+                match self.key {
+                    Some(_) if line > 1 => Answer { message: QUOTA_IN_BATCH.into(), ..answer },
+                    _ => answer,
+                }
+            })?;
         }
         let mut terms = Terms { qos: message.qos, key: None };
         if let Some(id) = self.key_id(line) {

@@ -55,6 +55,9 @@ impl<'a> Source<'a> {
     pub(in crate::engine) fn of_state(client_id: &'a str) -> Self {
         match client_id.starts_with('\0') {
             true => Self("a message of a rule, a bridge or the admin API", "", None),
+            false if client_id == crate::types::ClientId::HTTP => {
+                Self("a keyed or delayed message by HTTP", client_id, None)
+            }
             false => Self("a will or a delayed message", client_id, None),
         }
     }
