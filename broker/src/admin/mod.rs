@@ -43,6 +43,7 @@ mod schemas;
 mod serve;
 mod socket;
 mod status;
+mod streams;
 mod timeline;
 mod token;
 mod usage;

@@ -7,7 +7,7 @@ use axum::{Extension, Json};
 use broker_admin_api::AdminRole::Administrator;
 use broker_admin_api::{PolicyChangeApplied, Reason, path};
 use broker_extension::{ExtensionRecord, Piece};
-use broker_pipeline::{BridgeRecord, RuleRecord, SinkRecord};
+use broker_pipeline::{BridgeRecord, RuleRecord, SinkRecord, StreamRecord};
 use broker_policy::{BucketIndex, BucketKeys, PolicyChange, PolicyDigests, Record};
 use broker_records::{Kind as _, Owner, Ownership, RecordKey};
 use broker_schema::SchemaRecord;
@@ -22,13 +22,14 @@ use broker_cluster::records::SyncError;
 pub(super) const CHANGE_BYTES_MAX: usize = 16 << 20;
 
 /// The kinds that can be read back. Other records hold hashes.
-const READABLE_KINDS: [&str; 6] = [
+const READABLE_KINDS: [&str; 7] = [
     RuleRecord::KIND,
     SinkRecord::KIND,
     BridgeRecord::KIND,
     SchemaRecord::KIND,
     ExtensionRecord::KIND,
     Piece::KIND,
+    StreamRecord::KIND,
 ];
 
 pub(super) fn routes() -> Vec<Route> {

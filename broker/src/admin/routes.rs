@@ -68,6 +68,7 @@ pub(super) fn table() -> impl Iterator<Item = Route> {
         super::rules::routes(),
         super::schemas::routes(),
         super::status::routes(),
+        super::streams::routes(),
         super::timeline::routes(),
         super::token::routes(),
     ];

@@ -65,6 +65,7 @@ pub(super) fn read(context: &AdminContext) -> BrokerStatus {
             context.integrations.status(),
             super::schemas::own(context, None),
             context.extensions.status(&context.meta, None),
+            context.integrations.stream_status(),
         ]
         .concat(),
     }

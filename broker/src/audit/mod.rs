@@ -6,4 +6,4 @@ mod tally;
 mod task;
 
 pub(crate) use tally::{Attempt, Refused};
-pub(crate) use task::{acted, erase, log_unnumbered, refused, run};
+pub(crate) use task::{acted, erase, log_unnumbered, looked, refused, run};

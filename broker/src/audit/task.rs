@@ -1,10 +1,10 @@
 //! Commits refusals and actions in batches, and erases names when their term ends. Both rest without a timer
 //! while there is nothing to do.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::mem::take;
 use std::sync::Mutex;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use broker_records::audit::{AuditEntry, Erasure, Note, TrailChange};
 use tokio::sync::Notify;
@@ -23,10 +23,14 @@ const TICK: Duration = Duration::from_secs(1);
 const REST_MAX: Duration = Duration::from_secs(3_600);
 /// Most actions that wait for a commit. Further ones are only logged.
 const ACTIONS_MAX: usize = 256;
+/// The same look is noted again after this time.
+const LOOK_PAUSE: Duration = Duration::from_secs(60);
 
 /// Like the log, the tally belongs to the process.
 static TALLY: Mutex<Tally> = Mutex::new(Tally::new());
 static ACTIONS: Mutex<Vec<Note>> = Mutex::new(Vec::new());
+/// The latest looks, oldest first. There are at most [`ACTIONS_MAX`].
+static LOOKS: Mutex<VecDeque<(Instant, Note)>> = Mutex::new(VecDeque::new());
 static IS_NOT_EMPTY: Notify = Notify::const_new();
 
 /// Notes a refusal. Any thread may call it, and it waits for no IO.
@@ -52,6 +56,19 @@ pub(crate) fn acted(note: Note) {
     }
     actions.push(note);
     IS_NOT_EMPTY.notify_one();
+}
+
+/// Notes a read that goes on page after page. An entry for each would push all others out of the trail.
+pub(crate) fn looked(note: Note) {
+    let mut looks = lock(&LOOKS);
+    looks.retain(|(at, _)| at.elapsed() < LOOK_PAUSE);
+    if looks.iter().all(|(_, known)| *known != note) {
+        if looks.len() >= ACTIONS_MAX {
+            looks.pop_front();
+        }
+        looks.push_back((Instant::now(), note.clone()));
+        acted(note);
+    }
 }
 
 /// Commits all waiting notes, and has a name erased from them and from the trail.

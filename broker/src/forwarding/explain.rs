@@ -1,4 +1,4 @@
-//! What rules and bridges would do with a client's message.
+//! What rules, bridges and streams would do with a client's message.
 
 use broker_admin_api::{IntegrationKind, WayIntegration, WayIntegrationOutcome as Outcome};
 use broker_core::feed::Stamp;
@@ -8,9 +8,28 @@ use broker_records::Opaque;
 use broker_sql::{Context, Query};
 
 use super::plan::Key;
-use super::{Integrations, records_in};
+use super::{Integrations, records_in, with_sql_message};
 
 impl Integrations {
+    /// The streams that keep the message. If any refuses it, only those that do.
+    pub(crate) fn explain_streams(&self, stamp: &Stamp, message: &Message) -> Vec<WayIntegration> {
+        let sessions = self.site.meta.sessions();
+        let mut wanting = sessions.try_streams(stamp, message);
+        let (outcome, why) = if sessions.is_disk_low() {
+            (Outcome::Refused, "the disk is nearly full")
+        } else if wanting.values().all(|takes| *takes) {
+            (Outcome::Stored, "it is kept for replay")
+        } else {
+            wanting.retain(|_, takes| !*takes);
+            (Outcome::Refused, "it has no room for the message")
+        };
+        let kind = IntegrationKind::Stream;
+        wanting
+            .into_keys()
+            .map(|name| WayIntegration { kind, name, outcome, why: why.into() })
+            .collect()
+    }
+
     /// Those whose feeds want the message, by kind and name. With `runs_sql` it may take long.
     pub(crate) fn explain(
         &self,
@@ -18,10 +37,18 @@ impl Integrations {
         message: &Message,
         runs_sql: bool,
     ) -> Vec<WayIntegration> {
-        let wanting = self.site.meta.sessions().feeds().try_offer(stamp, message);
+        let sessions = self.site.meta.sessions();
+        let wanting = sessions.feeds().try_offer(stamp, message);
+        let streams = sessions.try_streams(stamp, message);
+        let by_stream = |record: &Opaque| {
+            let RuleRecord(spec) = (!streams.is_empty()).then(|| record.read())??;
+            let is_kept = streams.get(&spec.stream?.name)?;
+            Query::parse(&spec.sql).ok()?.reads(message.topic()).then_some(is_kept)
+        };
         let policy = self.site.meta.policy().borrow().policy.clone();
         let explained = records_in(&policy).filter_map(|(kind, record)| {
-            let (outcome, why) = match (wanting.get(&Key::new(kind, &record.name).feed())?, kind) {
+            let has_room = wanting.get(&Key::new(kind, &record.name).feed());
+            let (outcome, why) = match (has_room.or_else(|| by_stream(record))?, kind) {
                 (false, _) => (Outcome::Dropped, "its queue is full".to_owned()),
                 (true, IntegrationKind::Rule) if runs_sql => self.run(record, stamp, message),
                 (true, IntegrationKind::Rule) => {
@@ -38,39 +65,25 @@ impl Integrations {
 
     fn run(&self, record: &Opaque, stamp: &Stamp, message: &Message) -> (Outcome, String) {
         let query = record.read().and_then(|RuleRecord(spec)| Query::parse(&spec.sql).ok());
-        let (Some(query), Some(publish)) = (query, message.publish()) else {
-            return (
-                Outcome::Queued,
-                "FROM matches, but this version can't run the SQL".to_owned(),
-            );
-        };
-        let received_ms = stamp.received_at.0.cast_signed();
-        let message = broker_sql::Message {
-            topic: publish.topic,
-            payload: publish.payload,
-            qos: publish.qos.as_u8(),
-            retain: publish.retain,
-            client_id: &stamp.client_id,
-            username: stamp.username.as_deref(),
-            received_ms,
-            node: &self.site.name_of(stamp.node),
-            node_id: stamp.node.0,
-            ..broker_sql::Message::default()
-        };
-        let now_ns = received_ms.saturating_mul(1_000_000);
+        let unknown =
+            || (Outcome::Queued, "FROM matches, but this version can't run the SQL".to_owned());
+        let Some(query) = query else { return unknown() };
+        let now_ns = stamp.received_at.0.cast_signed().saturating_mul(1_000_000);
         let schemas = self.site.schemas.current();
         let mut named = query.schemas().into_iter().flatten();
         if let Some(name) = named.find(|name| schemas.get(name).is_none()) {
             return (Outcome::Queued, format!("it waits, because there is no schema {name:?}"));
         }
         let context = Context { rule: &record.name, now_ns, seed: 0, schemas: Some(&schemas) };
-        match query.run(&message, &context) {
-            Ok(rows) => match rows.len() {
+        let node = self.site.name_of(stamp.node);
+        match with_sql_message(stamp, message, &node, |message| query.run(message, &context)) {
+            None => unknown(),
+            Some(Ok(rows)) => match rows.len() {
                 0 => (Outcome::NotMatched, "FROM matches, but the SQL gives no row".to_owned()),
                 1 => (Outcome::Matched, "the SQL gives a row, so the actions run".to_owned()),
                 n => (Outcome::Matched, format!("the SQL gives {n} rows, so the actions run")),
             },
-            Err(error) => (Outcome::Failed, format!("it becomes a dead letter: {error}")),
+            Some(Err(error)) => (Outcome::Failed, format!("it becomes a dead letter: {error}")),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Runs rules, sinks and bridges, each on a thread of its own.
+//! Runs rules, sinks and bridges, each on a thread of its own, and declares streams.
 //!
 //! Layer: above the records and the feeds, below the admin API. Every broker joins the feed of every
 //! rule and bridge, and the replicated state shares out the messages.
@@ -14,6 +14,7 @@ mod letter;
 mod plan;
 mod rule;
 mod sink;
+mod streams;
 mod supervisor;
 mod thread;
 mod warnings;
@@ -21,7 +22,7 @@ mod warnings;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use broker_admin_api::{IntegrationStatus, QueueStatus};
+use broker_admin_api::{IntegrationKind, IntegrationStatus, QueueStatus};
 use broker_core::feed::{Accepted, FeedError, FeedSpec, Publication};
 use broker_core::types::{Millis, NodeId};
 use futures::future::join_all;
@@ -38,6 +39,7 @@ pub(crate) use dead_letters::{DeadLetterError, Disposal};
 pub(crate) use flagged::review_feed;
 pub(crate) use letter::loop_guard;
 pub(crate) use plan::{records_in, records_of};
+pub(crate) use rule::with_sql_message;
 pub(crate) use thread::STACK_BYTES;
 
 /// The tables of a file whose records are committed. The sender is dropped once they are applied.
@@ -112,16 +114,21 @@ impl Integrations {
         join_all(entries.iter().map(|entry| entry.thread.ended())).await;
     }
 
-    /// The status of each one, ordered by kind and name.
+    /// The status of each rule, sink and bridge, ordered by kind and name.
     pub(crate) fn status(&self) -> Vec<IntegrationStatus> {
         let (entries, declared) = (Arc::clone(&self.entries.borrow()), self.site.feeds.specs());
         let status = |Entry { version, health, .. }: &Entry| IntegrationStatus {
             version: version.clone(),
             queue: queue_status(&self.site.feeds, &declared, &health.key.feed()),
             dead_letters: queue_status(&self.site.feeds, &declared, &health.key.dead_feed()),
+            backlog: self.backlog(&health.key.feed()),
             ..health.status()
         };
-        entries.iter().map(status).collect()
+        entries
+            .iter()
+            .filter(|it| it.health.key.kind != IntegrationKind::Stream)
+            .map(status)
+            .collect()
     }
 
     /// Tells how full each feed is that is declared now.

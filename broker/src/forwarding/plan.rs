@@ -1,4 +1,4 @@
-//! From records to the feeds and threads that they need. Pure.
+//! From records to the feeds, streams and threads that they need. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -6,14 +6,15 @@ use std::sync::Arc;
 use broker_admin_api::IntegrationKind;
 use broker_config::{ActionSpec, BridgeSpec, Integrations, QueueSpec, RuleSpec, Secret, SinkSpec};
 use broker_core::feed::{FeedSpec, Stamp, WhenFull};
+use broker_core::streams::StreamSpec;
 use broker_extension::ExtensionRecord;
-use broker_pipeline::{BridgeRecord, Rule, RuleRecord, SinkRecord};
+use broker_pipeline::{BridgeRecord, Rule, RuleRecord, SinkRecord, StreamRecord};
 use broker_policy::{Policy, Record};
 use broker_records::{Digest, InvalidOpaque, Opaque, RecordKey};
 use broker_schema::SchemaRecord;
 use broker_sql::Query;
 
-use super::flagged;
+use super::{flagged, streams};
 use crate::extensions;
 
 /// Names an integration.
@@ -54,6 +55,8 @@ pub(super) enum Definition {
     Rule(Arc<RuleDefinition>),
     Sink(Arc<SinkSpec>),
     Bridge(Arc<BridgeSpec>),
+    /// It needs no thread.
+    Stream(Arc<StreamSpec>),
     /// The record is invalid for this version.
     Unreadable,
 }
@@ -132,7 +135,7 @@ impl Plan {
                 let FeedSpec { messages_max, bytes_max, when_full, .. } = feed;
                 let dead = FeedSpec { messages_max, bytes_max, when_full, ..FeedSpec::default() };
                 plan.feeds.extend([feed, FeedSpec { name: key.dead_feed(), ..dead }]);
-            } else if kind != IntegrationKind::Sink {
+            } else if matches!(kind, IntegrationKind::Rule | IntegrationKind::Bridge) {
                 plan.kept.extend([key.feed(), key.dead_feed()]);
             }
             let version = Digest::of(record.body.as_bytes()).to_string();
@@ -148,7 +151,20 @@ impl Plan {
         self.feeds.iter().chain(kept).cloned().collect()
     }
 
+    /// The streams to declare. That of an unreadable record stays as it is `declared`, with its messages.
+    pub(super) fn streams(&self, declared: &[StreamSpec]) -> Vec<StreamSpec> {
+        let all = self.integrations.iter().filter(|(key, _)| key.kind == IntegrationKind::Stream);
+        let specs = all.filter_map(|(key, planned)| match &planned.definition {
+            Definition::Stream(spec) => Some(&**spec),
+            _ => declared.iter().find(|spec| spec.name == key.name),
+        });
+        specs.cloned().collect()
+    }
+
     fn read(&self, record: &Opaque, file: &Integrations) -> Option<Definition> {
+        if let Some(StreamRecord(spec)) = record.read() {
+            return Some(Definition::Stream(Arc::new(streams::spec_of(spec))));
+        }
         if let Some(SinkRecord(spec)) = record.read() {
             let table = file.sinks.iter().find(|sink| sink.name == spec.name).cloned();
             return Some(Definition::Sink(Arc::new(table.unwrap_or(spec))));
@@ -162,11 +178,12 @@ impl Plan {
     }
 }
 
-/// The records of integrations, schemas and extensions. Rules come last, because they name the others.
+/// The records of integrations, schemas, extensions and streams. Rules come last, because they name the others.
 pub(crate) fn records_in(policy: &Policy) -> impl Iterator<Item = (IntegrationKind, &Opaque)> {
     let kinds = [
         (IntegrationKind::Schema, RecordKey::of::<SchemaRecord>("")),
         (IntegrationKind::Extension, RecordKey::of::<ExtensionRecord>("")),
+        (IntegrationKind::Stream, RecordKey::of::<StreamRecord>("")),
         (IntegrationKind::Sink, RecordKey::of::<SinkRecord>("")),
         (IntegrationKind::Bridge, RecordKey::of::<BridgeRecord>("")),
         (IntegrationKind::Rule, RecordKey::of::<RuleRecord>("")),
@@ -191,7 +208,8 @@ pub(crate) fn records_of(file: &Integrations) -> Result<Vec<Record>, InvalidOpaq
         Opaque::of(&BridgeRecord(bridge))
     });
     let schemas = file.schemas.iter().map(|schema| Opaque::of(&SchemaRecord(schema.clone())));
-    let all = rules.chain(sinks).chain(bridges).chain(schemas);
+    let streams = file.streams.iter().map(|stream| Opaque::of(&StreamRecord(stream.clone())));
+    let all = rules.chain(sinks).chain(bridges).chain(schemas).chain(streams);
     let all = all.chain(extensions::files::records_of(&file.extensions)?.into_iter().map(Ok));
     all.map(|opaque| opaque.map(Record::Other)).collect()
 }
@@ -218,7 +236,10 @@ pub(super) fn feed_of(key: &Key, definition: &Definition) -> Option<FeedSpec> {
         Definition::Rule(rule) => {
             let query = Query::parse(&rule.spec.sql).ok()?;
             let events = query.events().iter().map(|event| event.topic().to_owned());
-            let filters = query.filters().iter().cloned().chain(events).collect();
+            let filters = match rule.spec.stream {
+                Some(_) => Vec::new(),
+                None => query.filters().iter().cloned().chain(events).collect(),
+            };
             Some(FeedSpec { is_ordered: rule.spec.ordered, ..feed(rule.spec.queue, filters) })
         }
         Definition::Bridge(spec) => Some(FeedSpec {
@@ -227,13 +248,23 @@ pub(super) fn feed_of(key: &Key, definition: &Definition) -> Option<FeedSpec> {
             wants_retained: true,
             ..feed(spec.queue, broker_bridge::local_filters(spec))
         }),
-        Definition::Sink(_) | Definition::Unreadable => None,
+        Definition::Sink(_) | Definition::Stream(_) | Definition::Unreadable => None,
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_stream_outlasts_an_unreadable_record_but_not_its_removal() {
+        let record =
+            Opaque { kind: "stream".into(), name: "s".into(), body: r#"{"new": 1}"#.into() };
+        let policy = Policy::from_records([Record::Other(record)]).unwrap();
+        let declared =
+            ["s", "removed"].map(|name| StreamSpec { name: name.into(), ..StreamSpec::default() });
+        assert_eq!(Plan::of(&policy, &Integrations::default()).streams(&declared), declared[..1]);
+    }
 
     #[test]
     fn an_unreadable_rule_keeps_the_feeds_that_a_newer_broker_declares_later() {

@@ -1,10 +1,10 @@
-//! Makes the feeds and this broker's threads match the records. A task of the main thread.
+//! Makes the feeds, the streams and this broker's threads match the records. A task of the main thread.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_admin_api::IntegrationKind;
+use broker_admin_api::{IntegrationKind, IntegrationState};
 use broker_core::feed::FeedError;
 use broker_policy::Policy;
 use broker_records::Opaque;
@@ -30,7 +30,7 @@ struct Unit {
     planned: Planned,
     health: Arc<Health>,
     thread: Thread,
-    /// Whether its feeds have been in force.
+    /// Whether its feeds or its stream have been in force.
     is_declared: bool,
     sink: Option<(SinkWork, SinkHandle)>,
 }
@@ -139,15 +139,23 @@ impl Supervisor {
         self.shared.entries.send_replace(entries.collect());
     }
 
-    /// Declares the feeds, and starts the threads that are missing.
+    /// Declares the streams and the feeds, and starts the threads that are missing.
     async fn settle(&mut self) {
         // Each time, because an older declaration may have been committed late.
-        let result = self.declare().await;
-        self.is_declared = result.is_ok();
+        let streams = self.shared.declare_streams(self.serial, &self.plan).await;
+        let feeds = self.declare().await;
+        self.is_declared = streams.is_ok() && feeds.is_ok();
         for unit in self.units.values_mut().filter(|unit| !unit.is_declared) {
-            match result {
-                Ok(()) => unit.is_declared = true,
-                Err(error) => unit.health.fail(error.to_string()),
+            match (&unit.planned.definition, &streams, feeds) {
+                (Definition::Stream(spec), Ok(in_force), _) => {
+                    unit.is_declared = in_force.contains(spec);
+                    if unit.is_declared {
+                        unit.health.enter(IntegrationState::Running);
+                    }
+                }
+                (Definition::Stream(_), Err(reason), _) => unit.health.fail(reason.clone()),
+                (.., Ok(())) => unit.is_declared = true,
+                (.., Err(error)) => unit.health.fail(error.to_string()),
             }
         }
         self.ending.retain(|_, thread| thread.is_running());
@@ -196,6 +204,7 @@ impl Supervisor {
                 let work = RuleWork { definition: rule.clone(), sinks: sinks.collect() };
                 unit.thread.start(site, health, previous, work)
             }
+            (Definition::Stream(_), _) => Ok(()),
             _ => return Err("this broker can't read the record: upgrade the broker".to_owned()),
         };
         started.map_err(|error| format!("its thread can't start: {error}"))

@@ -6,6 +6,11 @@ use super::Metrics;
 use super::page::Kind::{Counter, Gauge};
 use super::page::{Page, Written};
 
+/// The age of a time in Unix seconds; 0 without one.
+pub(super) fn seconds_since(at: Option<i64>) -> u64 {
+    at.map_or(0, |at| jiff::Timestamp::now().as_second() - at).max(0).cast_unsigned()
+}
+
 impl Metrics {
     pub(super) fn forwarded(&self, page: &mut Page) -> Written {
         let all = self.parts.integrations.status();
@@ -39,9 +44,10 @@ impl Metrics {
         family(Gauge, "integration_queue_messages_max", help, |s| Some(s.queue?.messages_max))?;
         family(Gauge, "integration_queue_bytes_max", help, |s| Some(s.queue?.bytes_max))?;
         family(Gauge, "integration_queue_oldest_age_seconds", "The longest wait.", |s| {
-            let age = s.queue?.oldest_at.map_or(0, |at| jiff::Timestamp::now().as_second() - at);
-            Some(age.max(0).cast_unsigned())
+            Some(seconds_since(s.queue?.oldest_at))
         })?;
+        let help = "Messages of its stream that a rule has not yet looked at.";
+        family(Gauge, "integration_stream_lag_messages", help, |s| Some(s.backlog.as_ref()?.lag))?;
         let help = "Messages that the full queue dropped, in the whole cluster.";
         family(Counter, "integration_dropped_total", help, |s| Some(s.queue?.dropped))?;
         let help = "Kept dead letters, in the whole cluster.";

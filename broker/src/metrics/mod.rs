@@ -17,6 +17,7 @@ mod queues;
 mod revocation_checks;
 mod schemas;
 mod storage;
+mod streams;
 mod workers;
 
 use std::sync::Mutex;
@@ -64,6 +65,7 @@ impl Metrics {
         self.login_sources(&mut page)?;
         self.revocation_checks(&mut page)?;
         self.forwarded(&mut page)?;
+        self.streams(&mut page)?;
         self.schemas(&mut page)?;
         self.extensions(&mut page)?;
         enrolment::write(&mut page)?;

@@ -15,7 +15,7 @@ const PAYLOAD_BYTES_MAX: usize = 1 << 20;
 /// Most User Properties in an answer.
 const PROPERTIES_MAX: usize = 1_000;
 
-pub(super) fn summary(message: &Message) -> MessageSummary {
+pub(in crate::admin) fn summary(message: &Message) -> MessageSummary {
     let expires_at = Some(message.expires_at()).filter(|at| *at != Millis::NEVER);
     MessageSummary {
         topic: message.topic().to_owned(),
@@ -28,11 +28,6 @@ pub(super) fn summary(message: &Message) -> MessageSummary {
 
 pub(super) fn content(message: &Message) -> Option<MessageContent> {
     let Publish { payload, properties, .. } = message.publish()?;
-    let pairs = properties.user_properties.iter().take(PROPERTIES_MAX);
-    let property = |(name, value): (&str, &str)| MessageProperty {
-        name: name.to_owned(),
-        value: value.to_owned(),
-    };
     let shown = |bytes| Payload::of(bytes, PAYLOAD_BYTES_MAX);
     Some(MessageContent {
         summary: summary(message),
@@ -40,8 +35,19 @@ pub(super) fn content(message: &Message) -> Option<MessageContent> {
         content_type: properties.content_type.map(str::to_owned),
         response_topic: properties.response_topic.map(str::to_owned),
         correlation_data: properties.correlation_data.map(shown),
-        user_properties: pairs.map(property).collect(),
+        user_properties: user_properties(&properties),
     })
+}
+
+pub(in crate::admin) fn user_properties(
+    properties: &PublishProperties<'_>,
+) -> Vec<MessageProperty> {
+    let pairs = properties.user_properties.iter().take(PROPERTIES_MAX);
+    let property = |(name, value): (&str, &str)| MessageProperty {
+        name: name.to_owned(),
+        value: value.to_owned(),
+    };
+    pairs.map(property).collect()
 }
 
 /// A PUBLISH without properties.
@@ -63,7 +69,7 @@ pub(super) fn check_topic(field: &str, topic: Option<&str>) -> Result<(), Refusa
     problem.map_or(Ok(()), |problem| Err(invalid(format!("the {field} is invalid: {problem}"))))
 }
 
-pub(super) fn check_filter(filter: Option<&str>) -> Result<(), Refusal> {
+pub(in crate::admin) fn check_filter(filter: Option<&str>) -> Result<(), Refusal> {
     let problem = filter.and_then(|filter| TopicFilter::parse(filter, LEVELS_MAX).err());
     problem.map_or(Ok(()), |problem| Err(invalid(format!("the filter is invalid: {problem}"))))
 }

@@ -22,7 +22,7 @@ use tokio::task::spawn_blocking;
 
 use super::content::{check_filter, content, is_found, summary};
 use super::page::{Page, Row};
-use super::{AdminContext, Refusal, audit, check_removals, on_worker, remove, scan};
+use super::{AdminContext, Refusal, audit, check_removals, commit, on_worker, scan};
 use crate::admin::paging::limit;
 use crate::admin::peers::{Question, everywhere};
 use crate::admin::route::{Answer, Body};
@@ -210,7 +210,7 @@ pub(super) async fn delete(
     check_removals(&context)?;
     audit_deletion(&actor, &message);
     let (due_at, number) = key_of(&id);
-    let deleted = remove(&context, &Operation::DeleteDelayed { due_at, number }).await?;
+    let deleted = commit(&context, &Operation::DeleteDelayed { due_at, number }).await?;
     Ok(Json(EntryDeleted { deleted }))
 }
 

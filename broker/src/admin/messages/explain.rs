@@ -88,6 +88,13 @@ pub(super) async fn explain(
     let Some(message) = message else {
         return Ok(Json(Gathered { answer: way, silent: Vec::new() }));
     };
+    let stamp = Stamp::of(Clock::start().now(), &request.client_id, username.as_deref());
+    let stamp = Stamp { node: context.links.node_id(), ..stamp };
+    way.integrations = context.integrations.explain_streams(&stamp, &message);
+    if way.integrations.iter().any(|it| it.outcome == WayIntegrationOutcome::Refused) {
+        way.drop_reason = Some("a stream has no room, so the publisher is refused".to_owned());
+        return Ok(Json(Gathered { answer: way, silent: Vec::new() }));
+    }
     let bytes = message.publish().map_or(&[][..], |publish| publish.payload);
     way.retained = message.retain().then(|| retained(&context, &message, bytes));
     let receivers = Receivers {
@@ -106,12 +113,10 @@ pub(super) async fn explain(
         let topic = message.topic().to_owned();
         way.deliver_hooks = spawn_blocking(move || at_delivery(&policy, &topic)).await?;
     }
-    let stamp = Stamp::of(Clock::start().now(), &request.client_id, username.as_deref());
-    let stamp = Stamp { node: context.links.node_id(), ..stamp };
     let (integrations, runs_sql) = (context.integrations, request.payload_base64.is_some());
     let explain = move || integrations.explain(&stamp, &message, runs_sql);
-    way.integrations =
-        if runs_sql { in_turn(explain).await? } else { spawn_blocking(explain).await? };
+    let readers = if runs_sql { in_turn(explain).await? } else { spawn_blocking(explain).await? };
+    way.integrations.extend(readers);
     way.drop_reason = lost(&way).filter(|_| silent.is_empty()).map(str::to_owned);
     Ok(Json(Gathered { answer: way, silent }))
 }

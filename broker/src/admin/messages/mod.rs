@@ -3,7 +3,7 @@
 //!
 //! The broker that is called reads the replicated state. Every broker reads its workers, in steps.
 
-mod content;
+pub(super) mod content;
 mod delayed;
 mod explain;
 mod groups;
@@ -117,8 +117,11 @@ fn check_removals(context: &AdminContext) -> Result<(), Refusal> {
     Err(Refusal::new(Reason::FeatureLevelTooLow, message))
 }
 
-/// Commits a removal, and waits until the brokers have applied it. False if it found nothing.
-async fn remove(context: &AdminContext, operation: &Operation<'_>) -> Result<bool, Refusal> {
+/// Commits an operation, and waits until the brokers have applied it. False if it found nothing.
+pub(super) async fn commit(
+    context: &AdminContext,
+    operation: &Operation<'_>,
+) -> Result<bool, Refusal> {
     let mut encoded = Vec::new();
     let _ = operation.encode(&mut encoded);
     let proposed = context.meta.propose_sessions(Clock::start().now(), encoded.into()).await?;
@@ -127,6 +130,6 @@ async fn remove(context: &AdminContext, operation: &Operation<'_>) -> Result<boo
 }
 
 /// A change is noted before its commit, since it may take effect although the answer is lost.
-fn audit(actor: &Actor, detail: String) {
+pub(super) fn audit(actor: &Actor, detail: String) {
     crate::audit::acted(Note::action(actor.clone(), detail));
 }

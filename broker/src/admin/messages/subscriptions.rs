@@ -20,7 +20,7 @@ use tokio::task::spawn_blocking;
 
 use super::content::{check_topic, is_found};
 use super::page::{Page, Row};
-use super::{AdminContext, Refusal, audit, check_removals, on_worker, remove, scan};
+use super::{AdminContext, Refusal, audit, check_removals, commit, on_worker, scan};
 use crate::admin::paging::limit;
 use crate::admin::peers::{Question, everywhere};
 use crate::admin::route::{Answer, Body};
@@ -191,7 +191,7 @@ pub(super) async fn delete(
                 if !deleted {
                     audit_deletion(&actor, &key);
                 }
-                return match remove(&context, &Operation::DeleteSubscription { client_id, filter })
+                return match commit(&context, &Operation::DeleteSubscription { client_id, filter })
                     .await?
                 {
                     true => Ok(Json(EntryDeleted { deleted: true })),

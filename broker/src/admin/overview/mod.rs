@@ -3,6 +3,7 @@
 mod integrations;
 mod problems;
 mod resources;
+mod streams;
 
 use std::sync::Mutex;
 use std::time::Instant;

@@ -8,7 +8,7 @@ use broker_admin_api::{
     ProblemSeverity, ProblemSubject, ReceivedDiagnosis, SilentBroker,
 };
 
-use super::{Report, integrations};
+use super::{Report, integrations, streams};
 
 /// Further problems show when the first ones are solved.
 const PROBLEMS_MAX: usize = 100;
@@ -53,10 +53,12 @@ impl Facts<'_> {
             self.certificate_files(),
             integrations::broken_schemas(&all),
             integrations::broken_extensions(&all),
+            streams::failures(&all),
             integrations::failures(&all),
             Vec::from_iter(self.losses()),
             self.findings(),
             self.limits(Warning),
+            streams::late_groups(&all, self.now),
             self.expiring_certificates(),
             integrations::dead_letters(&all),
             integrations::failed_messages(&all, self.now),

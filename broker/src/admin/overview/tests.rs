@@ -184,3 +184,23 @@ fn an_extension_that_one_broker_has_paused_or_cannot_load_is_a_problem() {
         assert_eq!(judge(&reports, &[]).1, titles);
     }
 }
+
+#[test]
+fn a_stream_is_a_problem_while_it_refuses_or_retention_is_close_behind_a_group() {
+    let titles = |refusing: bool, lag: u64, delay: i64| {
+        let status = json!({"kind": "stream", "name": "plant", "state": "Running", "stream": {
+            "messages": 100, "bytes": 1_000, "bytes_max": 1_000, "age_seconds_max": 100,
+            "refuses_when_full": refusing, "refusing": refusing,
+            "groups": [{"name": "billing", "lag": lag, "oldest_at": NOW - delay}],
+        }});
+        let mut reports = cluster(1);
+        reports[0].status.integrations = vec![serde_json::from_value(status).unwrap()];
+        judge(&reports, &[]).1.join(", ")
+    };
+    let behind = "A group of the stream plant is far behind";
+    assert_eq!(
+        [titles(false, 79, 79), titles(false, 80, 0), titles(false, 1, 80)],
+        ["", behind, behind]
+    );
+    assert_eq!(titles(true, 100, 0), "Stream plant is full");
+}

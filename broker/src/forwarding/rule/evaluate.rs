@@ -80,35 +80,12 @@ impl Evaluator {
         if !self.reads(queued) {
             return Err("FROM no longer has this topic: a replay runs the present SQL on it".into());
         }
-        let Publish { topic, payload, properties, .. } =
-            message.publish().ok_or("the queued message is damaged")?;
-        let user: Vec<_> = properties.user_properties.iter().collect();
-        let lifetime = message.expires_at().0.saturating_sub(stamp.received_at.0).div_ceil(1_000);
-        let message = broker_sql::Message {
-            id: stamp.id.cast_signed(),
-            topic,
-            payload,
-            qos: message.qos() as u8,
-            retain: message.retain(),
-            client_id: &stamp.client_id,
-            username: stamp.username.as_deref(),
-            peer: stamp.address,
-            received_ms: stamp.received_at.0.cast_signed(),
-            node,
-            node_id: stamp.node.0,
-            properties: Properties {
-                user: &user,
-                content_type: properties.content_type,
-                response_topic: properties.response_topic,
-                correlation_data: properties.correlation_data,
-                // The lifetime of a message that never expires doesn't fit.
-                message_expiry: u32::try_from(lifetime).ok(),
-                payload_format: properties.payload_is_utf8.map(u8::from),
-            },
-        };
         let schemas = schemas.map(|schemas| schemas as _);
         let context = Context { rule: &self.letters.key.name, now_ns, seed: self.seed, schemas };
-        self.rule.query.run_among(&reading?, &message, &context).map_err(|error| error.to_string())
+        let (reading, query) = (reading?, &self.rule.query);
+        let rows =
+            with_sql_message(stamp, message, node, |it| query.run_among(&reading, it, &context));
+        rows.ok_or("the queued message is damaged")?.map_err(|error| error.to_string())
     }
 
     fn render(
@@ -180,6 +157,41 @@ impl Evaluator {
         outputs.publications.push((origin, Publication { feed, stamp, message }));
         Ok(bytes)
     }
+}
+
+/// Shows `run` a message as the SQL sees it. `node` names its broker. `None` if the message is damaged.
+pub(crate) fn with_sql_message<T>(
+    stamp: &Stamp,
+    message: &Message,
+    node: &str,
+    run: impl FnOnce(&broker_sql::Message<'_>) -> T,
+) -> Option<T> {
+    let Publish { topic, payload, properties, .. } = message.publish()?;
+    let user: Vec<_> = properties.user_properties.iter().collect();
+    let lifetime = message.expires_at().0.saturating_sub(stamp.received_at.0).div_ceil(1_000);
+    let message = broker_sql::Message {
+        id: stamp.id.cast_signed(),
+        topic,
+        payload,
+        qos: message.qos() as u8,
+        retain: message.retain(),
+        client_id: &stamp.client_id,
+        username: stamp.username.as_deref(),
+        peer: stamp.address,
+        received_ms: stamp.received_at.0.cast_signed(),
+        node,
+        node_id: stamp.node.0,
+        properties: Properties {
+            user: &user,
+            content_type: properties.content_type,
+            response_topic: properties.response_topic,
+            correlation_data: properties.correlation_data,
+            // The lifetime of a message that never expires doesn't fit.
+            message_expiry: u32::try_from(lifetime).ok(),
+            payload_format: properties.payload_is_utf8.map(u8::from),
+        },
+    };
+    Some(run(&message))
 }
 
 /// `hops` goes into the path, since another broker's bridge may fetch the message without its stamp.

@@ -3,6 +3,7 @@
 mod batch;
 mod deliver;
 mod evaluate;
+mod fill;
 mod line;
 mod readings;
 mod replay;
@@ -34,8 +35,10 @@ use broker_cluster::feeds::Member;
 use broker_cluster::{Environment as _, Process};
 use deliver::Target;
 use evaluate::{Evaluator, Occasion};
+use fill::Filler;
 use trail::{DEATHS_MAX, Trail};
 
+pub(crate) use evaluate::with_sql_message;
 pub(crate) use readings::Readings;
 
 /// The batches that an unordered rule has under way.
@@ -54,6 +57,11 @@ impl Work for RuleWork {
     async fn run(&mut self, context: &Context) -> Result<(), String> {
         let (work, spec, mut seed) = (&*self, &self.definition.spec, [0; 16]);
         Process::fill_random(&mut seed).map_err(|error| error.to_string())?;
+        let filler = Filler::of(context, spec);
+        if let Some(filler) = &filler {
+            // A start such as `new` counts from now, even if the rule has to wait for its sink.
+            context.unless_stopped(filler.place()).await.transpose()?;
+        }
         let evaluator = Evaluator {
             rule: self.definition.compile()?,
             letters: Letters { key: context.health.key.clone(), topic: spec.dead_letter_topic() },
@@ -72,12 +80,17 @@ impl Work for RuleWork {
                 nodes: RefCell::default(),
                 dispatched_until: Cell::new(0),
             };
+            let fill = async {
+                context.unless_stopped(filler.as_ref()?.run(&running.evaluator.rule.query)).await
+            };
             tokio::select! {
                 result = running.serve() => result,
+                Some(never) = fill => match never {},
                 never = running.probe() => match never {},
             }
         };
-        context.as_member(spec.ordered, serve).await.map_err(|error| error.to_string())
+        let takes_turns = spec.ordered || filler.is_some();
+        context.as_member(takes_turns, serve).await.map_err(|error| error.to_string())
     }
 }
 

@@ -1,0 +1,26 @@
+//! Streams: their list, their messages and their groups. Every broker has all of them.
+
+mod read;
+mod scan;
+mod series;
+
+use axum::Json;
+use axum::extract::State;
+use broker_admin_api::AdminRole::{Operator, Viewer};
+use broker_admin_api::{StreamList, path};
+
+use super::AdminContext;
+use super::route::{Route, get, post};
+
+/// A series shows what payloads hold, and a deleted group loses its place.
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        get(Viewer, path::STREAMS, list, "The streams, with their groups."),
+        post(Viewer, path::STREAMS_READ, read::read, "A page of a stream's messages."),
+        post(Operator, path::STREAMS_SERIES, series::series, "A number of a stream over time."),
+    ]
+}
+
+async fn list(State(context): State<AdminContext>) -> Json<StreamList> {
+    Json(StreamList { streams: context.integrations.stream_status() })
+}

@@ -1,0 +1,64 @@
+//! The numbers of streams, their groups and their readers.
+
+use broker_admin_api::{StreamGroupStatus, StreamStatus};
+
+use super::Metrics;
+use super::forwarded::seconds_since;
+use super::page::Kind::{Counter, Gauge};
+use super::page::{Page, Written};
+
+type Named<'a> = (&'a str, &'a StreamStatus);
+
+impl Metrics {
+    pub(super) fn streams(&self, page: &mut Page) -> Written {
+        let all = self.parts.integrations.stream_status();
+        if all.is_empty() {
+            return Ok(());
+        }
+        let up = all.iter().map(|s| ([s.name.as_str()], s.problem.is_none().into()));
+        let help = "0 while its newest definition can't be put into force.";
+        page.labelled(Gauge, "stream_up", help, ["stream"], up)?;
+        let all = Vec::from_iter(all.iter().filter_map(|s| Some((&*s.name, s.stream.as_ref()?))));
+        contents(page, &all)?;
+        groups(page, &all)?;
+        let sessions = self.parts.meta.sessions();
+        let help = "Chunks that this broker can't read.";
+        page.single(Gauge, "stream_chunks_damaged", help, sessions.streams().damaged())?;
+        let help = "Damaged chunks that came again from a peer.";
+        page.single(Counter, "stream_chunks_repaired_total", help, sessions.streams().repaired())
+    }
+}
+
+fn contents(page: &mut Page, all: &[Named<'_>]) -> Written {
+    let mut family = |kind, name: &str, help: &str, value: fn(&StreamStatus) -> u64| {
+        let values = all.iter().map(|(stream, status)| ([*stream], value(status)));
+        page.labelled(kind, name, help, ["stream"], values)
+    };
+    family(Gauge, "stream_messages", "What it holds.", |s| s.messages)?;
+    family(Gauge, "stream_bytes", "What it holds.", |s| s.bytes)?;
+    family(Gauge, "stream_bytes_max", "Its limit.", |s| s.bytes_max)?;
+    let help = "How far back it reaches.";
+    family(Gauge, "stream_oldest_age_seconds", help, |s| seconds_since(s.oldest_at))?;
+    family(Counter, "stream_appended_total", "Messages that it took.", |s| s.appended)?;
+    family(Counter, "stream_refused_total", "Messages that found no room.", |s| s.refused)
+}
+
+fn groups(page: &mut Page, all: &[Named<'_>]) -> Written {
+    let mut family = |kind, name: &str, help: &str, value: fn(&StreamGroupStatus) -> u64| {
+        let values = all.iter().flat_map(|(stream, status)| {
+            status.groups.iter().map(move |group| ([*stream, &group.name], value(group)))
+        });
+        page.labelled(kind, name, help, ["stream", "group"], values)
+    };
+    let help = "Messages after its position, and those in flight.";
+    family(Gauge, "stream_group_lag_messages", help, |g| g.lag)?;
+    let help = "About the age of its oldest unfinished message.";
+    family(Gauge, "stream_group_lag_seconds", help, |g| seconds_since(g.oldest_at))?;
+    family(Gauge, "stream_group_members", "Its members.", |g| g.members)?;
+    let help = "Messages that its members have not acknowledged.";
+    family(Gauge, "stream_group_in_flight_messages", help, |g| g.in_flight)?;
+    let help = "Messages that had their last try.";
+    family(Counter, "stream_group_given_up_total", help, |g| g.given_up)?;
+    let help = "Messages that retention removed before it had them.";
+    family(Counter, "stream_group_missed_total", help, |g| g.missed)
+}
