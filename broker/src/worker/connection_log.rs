@@ -13,6 +13,7 @@ use crate::audit::{self, Attempt, Refused};
 use broker_process::telemetry::LineLimit;
 
 static REFUSED: LineLimit = LineLimit::new("more clients were refused");
+static READERS: LineLimit = LineLimit::new("more clients had trouble with a stream");
 static DENIED: LineLimit = LineLimit::new("more clients lacked a right");
 
 /// A client chooses its names, before any login, and must not fill the log with them.
@@ -77,6 +78,14 @@ pub(super) fn tell_denied(
         };
         let address = address.map(tracing::field::display);
         tracing::info!(address, client_id, username, topic = shortened(topic), "{what}");
+    }
+}
+
+/// Says why a client does not get all of a stream.
+pub(super) fn tell_of_reader(client_id: &ClientId, filter: &str, reason: &str) {
+    if READERS.allows_one() {
+        let (client_id, filter) = (shortened(client_id.as_str()), shortened(filter));
+        tracing::warn!(client_id, filter, reason, "client has trouble with a stream");
     }
 }
 

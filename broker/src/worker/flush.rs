@@ -154,19 +154,16 @@ impl Worker {
             }
             Effect::Control(message) => self.submit(*message),
             Effect::Dropping { client_id } => tell_dropping(&client_id),
+            Effect::ReaderTrouble { client_id, filter, what } => {
+                connection_log::tell_of_reader(&client_id, &filter, &what);
+            }
             Effect::Refused { connection, client_id, username, reason } => {
                 self.refused_by_engine(connection, client_id.as_ref(), username.as_deref(), reason);
             }
             Effect::Denied { connection, client_id, username, action, topic } => {
-                let socket = connection.and_then(|connection| self.socket(connection));
-                let address = socket.and_then(|socket| socket.address());
-                connection_log::tell_denied(
-                    address,
-                    &client_id,
-                    username.as_deref(),
-                    action,
-                    &topic,
-                );
+                let address = connection.and_then(|connection| self.socket(connection)?.address());
+                let username = username.as_deref();
+                connection_log::tell_denied(address, &client_id, username, action, &topic);
             }
             Effect::Release { client_id, claim } => {
                 self.hub.push(ToHub::Release { worker, client_id, claim });

@@ -35,6 +35,7 @@ mod scram;
 mod signal;
 mod socket;
 mod state;
+mod streams;
 mod tasks;
 mod timer;
 mod transport;
@@ -149,6 +150,7 @@ async fn run(
     worker.spawn_service("schemas", enforce::follow_schemas(Rc::clone(&worker)));
     worker.spawn_service("extensions", enforce::follow_extensions(Rc::clone(&worker)));
     worker.spawn_service("readers", readers::run(Rc::clone(&worker)));
+    worker.spawn_service("streams", streams::run(Rc::clone(&worker)));
     worker.spawn_service("flush", flush::run(Rc::clone(&worker)));
     worker.spawn_service("timer", timer::run(Rc::clone(&worker)));
     worker.spawn_service("revoked", revoked::run(Rc::clone(&worker)));

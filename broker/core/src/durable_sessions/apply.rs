@@ -191,6 +191,7 @@ impl<'a> Applying<'a> {
             Operation::Forget { username, topics } => self.forget(username, &topics),
             Operation::Withdraw { session, seqs } => self.withdraw(session, &seqs),
             Operation::Will(operation) => self.change_wills(operation),
+            Operation::Reading(operation) => self.change_reading(operation),
             Operation::Delay(form) => self.delay(form),
             Operation::DeleteDelayed { due_at, number } => self.delete_delayed((due_at, number)),
             Operation::DeleteSubscription { client_id, filter } => self.revoke(client_id, filter),

@@ -56,11 +56,13 @@ impl SessionStore {
         let record = shard.get(client_id)?;
         let mut oldest = Vec::new();
         record.read(0..u64::MAX, ClientDetail::QUEUE_MAX, &mut oldest);
+        let readers = self.readers_of(client_id);
+        let ordinary = record.subscriptions.iter().map(|one| (&*one.filter, one.options));
         let mut detail = ClientDetail {
             summary: self.listed(record).summary(),
             session_expiry_seconds: record.expiry_seconds,
             will_topic: record.will.as_ref().map(|will| will.message.topic().to_owned()),
-            filters: filters(record.subscriptions.iter().map(|one| (&*one.filter, one.options))),
+            filters: filters(ordinary.chain(readers.iter().map(|reader| reader.listed()))),
             drops: drops(record),
             groups: policy.groups_of(record.username.as_deref()),
             ..ClientDetail::default()

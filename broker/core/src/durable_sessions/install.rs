@@ -5,6 +5,7 @@ use std::task::Waker;
 
 use super::control::{Control, SessionTotals};
 use super::index::{Index, Place};
+use super::reading::Reading;
 use super::sessions::Shard;
 use super::store::{SessionStore, Turns};
 use super::table::Records;
@@ -21,6 +22,7 @@ pub(crate) struct PreparedSessions {
     index: Index,
     feeds: FeedsState,
     streams: StreamsState,
+    reading: Reading,
     wills: Wills,
 }
 
@@ -30,7 +32,7 @@ impl PreparedSessions {
         mut control: Control,
         records: Records,
         turns: Turns,
-        (feeds, streams): (FeedsState, StreamsState),
+        (feeds, streams, reading): (FeedsState, StreamsState, Reading),
         wills: Wills,
     ) -> Self {
         let (mut index, mut shards) = (Index::new(seed), Vec::new());
@@ -49,7 +51,7 @@ impl PreparedSessions {
                 group.last = Some(last);
             }
         }
-        Self { control, shards, index, feeds, streams, wills }
+        Self { control, shards, index, feeds, streams, reading, wills }
     }
 }
 
@@ -57,8 +59,15 @@ impl SessionStore {
     /// Replaces everything, and returns the earlier state. Whoever asks for routes meanwhile gets
     /// those of before.
     pub(crate) fn swap(&self, prepared: PreparedSessions) -> Garbage {
-        let PreparedSessions { mut control, mut shards, mut index, feeds, streams, mut wills } =
-            prepared;
+        let PreparedSessions {
+            mut control,
+            mut shards,
+            mut index,
+            feeds,
+            streams,
+            reading,
+            mut wills,
+        } = prepared;
         let mut current = self.control();
         let SessionTotals { operations, full, expired, .. } = current.totals;
         control.totals = SessionTotals { operations, full, expired, ..control.totals };
@@ -72,7 +81,8 @@ impl SessionStore {
         self.index_changed();
         drop(current);
         control.judge.take().into_iter().chain(control.keeper.take()).for_each(Waker::wake);
+        let reading = std::mem::replace(&mut *self.reading(), reading);
         let streams = self.streams().replace(streams, self.feeds());
-        Box::new((control, shards, index, wills, streams, self.feeds().replace(feeds)))
+        Box::new((control, shards, index, wills, streams, reading, self.feeds().replace(feeds)))
     }
 }

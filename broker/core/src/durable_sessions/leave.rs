@@ -16,6 +16,7 @@ use super::sessions::Incoming;
 use super::store::is_membership;
 use super::work::{CHANGE, MESSAGE};
 use super::{SessionHolder, SessionKey, shard_of};
+use crate::session::ReaderTag;
 use crate::topic::is_shared;
 use crate::types::{ClientId, Millis, NodeId, QoS};
 
@@ -159,6 +160,10 @@ impl Applying<'_> {
             Some(it) if it.holder.is_none() && it.subscriptions.position(filter).is_some() => {
                 self.control.comes_back(it);
                 it.sent_to
+            }
+            Some(it) if it.holder.is_none() => {
+                let closed = self.store.reading().close(client_id, filter);
+                return closed.map_or(OperationOutcome::Stale, |_| OperationOutcome::Done);
             }
             _ => return OperationOutcome::Stale,
         };
@@ -310,7 +315,7 @@ fn unacknowledged(
     let meant = places.filter(|(seq, entry)| {
         entry.progress() == Progress::Waiting
             && (entry.qos() == QoS::AtLeastOnce || *seq > record.sent_to)
-            && entry.share().is_some_and(|share| is_meant(share))
+            && entry.share().is_some_and(|share| !ReaderTag::is(share) && is_meant(share))
     });
     meant.map(|(seq, entry)| (seq, entry.clone())).collect()
 }

@@ -35,6 +35,7 @@ mod operation;
 mod person;
 mod publish;
 pub(crate) mod queue;
+mod reading;
 mod record;
 mod remnant;
 mod sessions;
@@ -84,6 +85,11 @@ pub use operation::{
     StampedForm,
 };
 pub use person::QueueSearch;
+pub(crate) use reading::{GROUP_LIMITS, Job, SUPPLY};
+pub use reading::{
+    GroupStatus, LeaseEnd, MemberId, Position, ReaderState, ReadingOperation, Report, Scan,
+    Selection,
+};
 pub use record::Outbound;
 pub use snapshot::{PlainSession, SessionsSnapshot};
 pub use store::{SessionStore, SessionView};

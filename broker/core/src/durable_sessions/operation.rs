@@ -339,6 +339,8 @@ pub enum Operation<'a> {
     PublishKeyed(#[serde(borrow)] super::KeyedForm<'a>),
     /// A change of streams. With [`Feature::Streams`].
     Stream(#[serde(borrow)] crate::streams::StreamOperation<'a>),
+    /// A change of the readers and groups of streams. With [`Feature::Streams`].
+    Reading(#[serde(borrow)] super::ReadingOperation<'a>),
 }
 
 /// A message of QoS 1 or 2 for sessions and feeds. One commit gives it to both.

@@ -9,7 +9,7 @@ use super::entry::{Entry, Progress};
 use super::queue::Queue;
 use super::{Loss, SessionBatchResult, SessionHolder};
 use crate::router::Message;
-use crate::session::{SubscriptionState, Subscriptions};
+use crate::session::{ReaderTag, SubscriptionState, Subscriptions};
 use crate::stored::StoredMessage;
 use crate::types::{Claim, ClientId, Millis, PacketId, QoS, SubscriptionId};
 
@@ -63,6 +63,8 @@ pub struct Outbound {
     pub retain: bool,
     /// Identifiers of the Subscriptions that it matched.
     pub subscription_ids: Option<Box<[SubscriptionId]>>,
+    /// The tag of the reader that has taken it from a stream.
+    pub reader: Option<Arc<str>>,
 }
 
 /// A durable session.
@@ -285,6 +287,7 @@ impl SessionRecord {
                     qos: entry.qos(),
                     retain: entry.retain(),
                     subscription_ids: entry.subscription_ids().map(Box::from),
+                    reader: entry.share().filter(|share| ReaderTag::is(share)).cloned(),
                 });
             }
             next = seq + 1;

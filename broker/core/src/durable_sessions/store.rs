@@ -52,6 +52,7 @@ pub struct SessionStore {
     control: Mutex<Control>,
     pub(super) coverage: Mutex<Coverage>,
     pub(super) wills: Mutex<super::wills::Wills>,
+    pub(super) reading: Mutex<super::reading::Reading>,
     pub(super) unreachable: Mutex<Vec<NodeId>>,
     pub(super) will_keeping: Mutex<super::WillKeeping>,
     feeds: FeedStore,
@@ -98,6 +99,7 @@ impl SessionStore {
             control: Mutex::default(),
             coverage: Mutex::default(),
             wills: Mutex::default(),
+            reading: Mutex::default(),
             unreachable: Mutex::default(),
             will_keeping: Mutex::default(),
             feeds: FeedStore::default(),
@@ -318,6 +320,7 @@ impl SessionStore {
         let control = self.control();
         processes.extend(control.held.keys().filter(|it| !control.sweeps.is_leaving(**it)));
         processes.extend(self.wills().holders().map(|holder| (holder.node, holder.start)));
+        processes.extend(self.reading().groups.processes());
         processes.sort_unstable();
         processes.dedup();
         processes
@@ -372,6 +375,7 @@ impl SessionStore {
             self.index_changed();
         }
         let record = shard.remove(slot)?;
+        self.reading().session_ended(client_id);
         control.totals.sessions -= 1;
         control.let_go(record.holder);
         if record.holder.is_none() {

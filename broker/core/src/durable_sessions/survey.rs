@@ -22,9 +22,11 @@ impl SessionStore {
     /// Shows the Subscriptions of all sessions from this Client Identifier on.
     pub fn show_subscriptions(&self, first: &str, visitor: &mut impl SubscriptionVisitor) {
         self.walk(first, |record| {
+            let readers = self.readers_of(record.client_id.as_str());
+            let filters = record.filters().chain(readers.iter().map(|reader| reader.listed()));
             let shares = record.queue.iter().map(|entry| entry.share().map(|share| &**share));
             (!visitor.is_done_at(record.client_id.as_str()))
-                .then(|| show(record.as_holder(), record.filters(), shares, visitor))
+                .then(|| show(record.as_holder(), filters, shares, visitor))
         });
     }
 
@@ -33,7 +35,9 @@ impl SessionStore {
     pub fn is_subscriber_connected(&self, client_id: &str, filter: &str) -> Option<bool> {
         let shard = self.shard(client_id);
         let record = shard.get(client_id)?;
-        record.subscriptions.position(filter).map(|_| record.holder.is_some())
+        let has_it = record.subscriptions.position(filter).is_some()
+            || self.position_of(client_id, filter).is_some();
+        has_it.then_some(record.holder.is_some())
     }
 
     /// Shows what the sessions whose clients are away would do with a message.

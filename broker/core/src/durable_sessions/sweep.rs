@@ -232,6 +232,7 @@ impl Applying<'_> {
     /// The connections of this process, and of the node's earlier ones, are gone.
     pub(super) fn process_gone(&mut self, node: NodeId, start: u64) {
         self.dismiss_members(|holder| holder.node == node && holder.start <= start);
+        self.dismiss_from_groups(node, start);
         self.store.wills().orphan(|holder| holder.node == node && holder.start <= start);
         let holds_any = self.control.held.range((node, 0)..=(node, start)).next().is_some();
         if !holds_any || self.control.sweeps.is_leaving((node, start)) {

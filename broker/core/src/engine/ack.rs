@@ -6,6 +6,7 @@ use super::{Engine, EngineConfig, Profile};
 use crate::codec::ReasonCode;
 use crate::codec::packet::PublishAck;
 use crate::connection::ConnectionSlot;
+use crate::durable_sessions::LeaseEnd;
 use crate::engine::parts::{Deliveries, Proposals};
 use crate::session::{AckError, InFlight};
 use crate::types::{Millis, PacketId};
@@ -19,6 +20,12 @@ impl Engine {
         slot: ConnectionSlot,
         ack: &PublishAck<'_>,
     ) -> Result<(), Fault> {
+        if !self.readers.is_empty()
+            && let Some(session) = self.connections.at(slot).and_then(|state| state.session)
+        {
+            let end = if ack.reason_code.is_error() { LeaseEnd::Failed } else { LeaseEnd::Done };
+            self.readers.delivered(session, ack.packet_id, end);
+        }
         self.settle(now, slot, ack.packet_id, InFlight::acknowledge)
     }
 

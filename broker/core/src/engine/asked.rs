@@ -64,7 +64,10 @@ impl Engine {
         };
         asked.learn(now, action, answers);
         match action {
-            Action::Receive => self.pump(now, session),
+            Action::Receive => {
+                self.pump(now, session);
+                self.read_at_once(now, session);
+            }
             _ => self.handle_held(now, id),
         }
     }

@@ -247,6 +247,7 @@ impl Engine {
         let slot = self.sessions.insert(session);
         self.deliveries().count_in_flight(slot);
         self.counters.sessions = self.sessions.len() as u64;
+        self.restore_readers(slot, &mut subscriptions);
         for state in subscriptions {
             let subscription =
                 Subscription { filter: state.filter, options: state.options, id: state.id };

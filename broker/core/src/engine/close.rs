@@ -97,7 +97,9 @@ impl Engine {
             self.leave_gate(now, id, slot);
         }
         self.leave_hooks(id);
+        self.readers.connection_ended(id);
         if let Some(slot) = session {
+            self.pause_readers(now, slot);
             self.detach(now, slot, will);
         }
     }
@@ -195,6 +197,7 @@ impl Engine {
 
     /// Removes a session; others get what it leaves of Shared Subscriptions.
     fn dissolve(&mut self, now: Millis, slot: SessionSlot) -> Option<Session> {
+        self.drop_readers(slot);
         let mut session = self.registry().remove_session(slot)?;
         let in_flight = std::mem::take(&mut session.in_flight).into_inner();
         let mut left: Vec<Delivery> = in_flight.into_shared().collect();

@@ -56,6 +56,12 @@ pub struct Counters {
     pub subscriptions: u64,
     /// Shared Subscriptions now, counted once for each member.
     pub shared_subscriptions: u64,
+    /// Subscriptions to streams now.
+    pub stream_readers: u64,
+    /// Messages of streams that were sent to them, or proposed for their durable queues.
+    pub stream_messages_sent: u64,
+    /// Times that retention has overtaken one of them.
+    pub stream_readers_overtaken: u64,
     /// Messages that wait in sessions now.
     pub queued_messages: u64,
     /// Their bytes.

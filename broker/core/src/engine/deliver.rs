@@ -28,6 +28,7 @@ impl Engine {
     /// Sends what waits in a session, as far as the client's window and its reading allow: first
     /// what an earlier connection left unacknowledged, then the queue, then retained messages.
     pub(super) fn pump(&mut self, now: Millis, slot: SessionSlot) {
+        self.readers.room_at(slot);
         let Some(session) = self.sessions.get(slot) else { return };
         let Some(connection) = session.connection else { return };
         if session.in_flight.is_sent()
@@ -171,7 +172,7 @@ impl Deliveries<'_> {
     }
 
     /// A message that is too large for the client leaves its window.
-    fn take_back(&mut self, slot: SessionSlot, packet_id: PacketId) {
+    pub(super) fn take_back(&mut self, slot: SessionSlot, packet_id: PacketId) {
         if let Some(session) = self.sessions.get_mut(slot) {
             session.in_flight.withdraw(packet_id);
         }
@@ -343,6 +344,11 @@ impl Outputs<'_> {
             return sent;
         }
         let outgoing = &*outgoing;
+        if outgoing.share.is_some()
+            && let Some(sent) = self.send_tagged(now, slot, outgoing, header, ids)
+        {
+            return sent;
+        }
         let Some(Outlet { version, listener, packet_bytes_max, aliases, counts, out }) =
             self.connections.outlet(slot)
         else {

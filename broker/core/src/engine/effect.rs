@@ -120,6 +120,15 @@ pub enum Effect {
         /// Whose session.
         client_id: ClientId,
     },
+    /// A Subscription to a stream is refused, overtaken or ended: say so.
+    ReaderTrouble {
+        /// Whose.
+        client_id: ClientId,
+        /// Its whole Topic Filter.
+        filter: Box<str>,
+        /// What has happened, in words.
+        what: Box<str>,
+    },
     /// The session is gone from this engine; the claim may be forgotten if it is still the newest.
     Release {
         /// The identifier.

@@ -71,7 +71,8 @@ impl Engine {
         if self.sessions.get(slot)?.durable.is_some() {
             return self.registry().take_session(slot);
         }
-        let state = self.give_away(slot, claim)?;
+        let mut state = self.give_away(slot, claim)?;
+        state.subscriptions.extend(self.pack_readers(slot));
         if let Some(session) = self.sessions.get_mut(slot) {
             session.expires_at = now.plus(REST_MILLIS_MAX);
         }

@@ -41,7 +41,9 @@ impl Engine {
         client_id: &str,
         names: &impl ConnectionNames,
     ) -> Option<ClientDetail> {
-        let session = self.sessions.get(self.sessions.slot_of(client_id)?)?;
+        let slot = self.sessions.slot_of(client_id)?;
+        let session = self.sessions.get(slot)?;
+        let ordinary = session.subscriptions.iter().map(|one| (&*one.filter, one.options));
         let listed = self.listed(session)?;
         let oldest = session.queue.iter().take(ClientDetail::QUEUE_MAX);
         let connection = self.client_connection(session);
@@ -51,7 +53,7 @@ impl Engine {
             session_expiry_seconds: session.expiry_seconds,
             will_topic: session.will.as_ref().map(|will| will.message.topic().to_owned()),
             connection: connection.map(|connection| describe(now, session, connection, names)),
-            filters: filters(session.subscriptions.iter().map(|one| (&*one.filter, one.options))),
+            filters: filters(ordinary.chain(self.readers.of(slot).map(|reader| reader.listed()))),
             queue: oldest.map(|delivery| queued(&delivery.message, delivery.qos)).collect(),
             groups: self.policy.groups_of(session.identity.username.as_deref()),
         })

@@ -19,6 +19,7 @@
 //! | `shared`, `redispatch` | choose members of Shared Subscriptions |
 //! | `subscribe`, `retained`, `newcomers` | add Subscriptions and send their retained messages |
 //! | `durable` | serves the sessions in the replicated state |
+//! | `streams` | serves Subscriptions to streams |
 //! | `rate`, `pressure` | slow publishers down |
 //! | `timeout`, `policy`, `commit` | react to timers, policy changes and commits |
 //! | `reason`, `sys` | provide Reason Strings and `$SYS` topics |
@@ -72,6 +73,7 @@ mod redispatch;
 mod refused;
 mod retained;
 mod shared;
+mod streams;
 mod subscribe;
 mod survey;
 mod sys;
@@ -163,6 +165,7 @@ pub struct Engine {
     move_cursor: usize,
     /// Access to the durable sessions in the replicated state.
     durable: durable::DurablePart,
+    readers: streams::Readers,
     effects: Vec<Effect>,
     counters: Counters,
 }
@@ -217,6 +220,7 @@ impl Engine {
             orphaned_claims: HashMap::new(),
             assigned_ids: 0,
             durable: durable::DurablePart::default(),
+            readers: streams::Readers::default(),
             effects: Vec::new(),
             counters: Counters::default(),
         }

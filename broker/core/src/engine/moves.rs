@@ -45,13 +45,18 @@ impl Engine {
         let session = connection.session.and_then(|slot| self.sessions.get(slot));
         // A caller's request would fail.
         let session = session.filter(|session| is_forced || !session.client_id.is_http());
-        connection.is_open() && session.is_some_and(|session| is_forced || loses_nothing(session))
+        let mut readers = connection.session.into_iter().flat_map(|slot| self.readers.of(slot));
+        let has_position = readers.any(|reader| reader.selection.group.is_none());
+        connection.is_open()
+            && session.is_some_and(|it| is_forced || loses_nothing(it, has_position))
     }
 }
 
-/// Whether the session waits for its client, or is owed no message of QoS 1 or 2.
-fn loses_nothing(session: &Session) -> bool {
+/// Whether the session waits for its client, or has no position in a stream and is owed no message of
+/// QoS 1 or 2.
+fn loses_nothing(session: &Session, has_position: bool) -> bool {
     session.expiry_seconds >= OUTLIVES_SECONDS
-        || session.queue.len() + session.in_flight.unacknowledged() == 0
+        || !has_position
+            && session.queue.len() + session.in_flight.unacknowledged() == 0
             && session.subscriptions.iter().all(|one| one.options.qos == QoS::AtMostOnce)
 }

@@ -9,6 +9,7 @@ use crate::engine::durable::DurablePart;
 use crate::engine::effect::ProposalIds;
 use crate::engine::forwarding::Forwards;
 use crate::engine::random::Random;
+use crate::engine::streams::Readers;
 use crate::router::Router;
 use crate::session::Sessions;
 
@@ -98,6 +99,7 @@ pub(super) struct Proposals<'a> {
     pub(super) router: &'a mut Router,
     pub(super) durable: &'a mut DurablePart,
     pub(super) proposal_ids: &'a mut ProposalIds,
+    pub(super) readers: &'a mut Readers,
 }
 
 impl Proposals<'_> {
@@ -144,6 +146,7 @@ impl Engine {
             router: &mut self.router,
             durable: &mut self.durable,
             proposal_ids: &mut self.proposal_ids,
+            readers: &mut self.readers,
         }
     }
 

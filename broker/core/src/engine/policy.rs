@@ -145,6 +145,7 @@ impl Engine {
         if !std::mem::take(&mut session.has_unchecked_filters) {
             return;
         }
+        self.readers.rights_changed(slot);
         for at in (0..session.subscriptions.len()).rev() {
             let filter = self.sessions.get(slot).map(|s| Arc::clone(&s.subscriptions[at].filter));
             if filter.is_some_and(|filter| !self.sessions.may_subscribe(slot, &filter)) {

@@ -33,6 +33,8 @@ pub(super) enum Fault {
     Login(LoginEnd),
     /// The client's certificate is revoked.
     Revoked,
+    /// The client can't go on reading a stream.
+    Stream(&'static str),
     /// The client is banned until this Unix second. It `is_in` if it has had its CONNACK.
     Banned { kind: BanKind, until: u32, is_in: bool },
 }
@@ -105,6 +107,7 @@ impl Fault {
             Self::Packet(error) => error.reason_code(),
             Self::State(_) => ReasonCode::ProtocolError,
             Self::Code(reason_code) => *reason_code,
+            Self::Stream(_) => ReasonCode::ImplementationSpecificError,
             Self::IdPrefix => ReasonCode::NotAuthorized,
             // Clients know from drains that they should connect again after this code.
             Self::Moved => ReasonCode::ServerShuttingDown,
@@ -123,7 +126,7 @@ impl Fault {
     ) -> Option<Cow<'static, str>> {
         match self {
             Self::Packet(error) => Some(error.to_string().into()),
-            Self::State(text) => Some((*text).into()),
+            Self::State(text) | Self::Stream(text) => Some((*text).into()),
             Self::Code(reason_code) => text(packet, *reason_code, config),
             Self::IdPrefix => Some(LACKS_ID_PREFIX.into()),
             Self::Revoked => Some("the client's certificate is revoked".into()),

@@ -10,8 +10,8 @@ use super::listener::ListenerRules as _;
 use super::reason::Fault;
 use super::{Claim, Effect, Engine, InterestSeq};
 use crate::codec::packet::{
-    Packet, ReasonCodes, RetainHandling, SubAck, Subscribe, SubscribeFilter, SubscriptionOptions,
-    UnsubAck, Unsubscribe,
+    Packet, ReasonCodes, RetainHandling, SubAck, Subscribe, SubscribeFilter, SubscribeFilters,
+    SubscriptionOptions, UnsubAck, Unsubscribe,
 };
 use crate::codec::{ReasonCode, UserProperties};
 use crate::connection::slot_of;
@@ -62,33 +62,44 @@ impl Engine {
         &mut self,
         now: Millis,
         id: ConnectionId,
-        subscribe: &Subscribe<'_>,
+        sent: &Subscribe<'_>,
     ) -> Result<(), Fault> {
         let session = self.connections.get(id).and_then(|connection| connection.session);
         let session = session.ok_or(ReasonCode::ProtocolError)?;
+        let inner = self.inner_filters(id, session, sent)?;
+        let filters = inner.as_deref().map_or(sent.filters, SubscribeFilters::from_slice);
+        let subscribe = &Subscribe { filters, ..*sent };
         let mut rulings = Vec::new();
         if self.connections.wants(|hooks| hooks.subscribe) {
             let filters = subscribe.filters.iter();
             let subjects = filters.map(|one| Subject::Subscribe(one.filter, one.options.qos));
             rulings = self.rule_filters(now, slot_of(id), subjects)?;
         }
-        if self.connections.get(id).is_some_and(|connection| connection.asked.is_some())
-            && let Err(fault) = self.ask_about_filters(now, id, session, subscribe, &rulings)
-        {
-            if !rulings.is_empty() {
-                self.connections.hooked_client(slot_of(id)).rulings = rulings;
-            }
-            return Err(fault);
+        let asked = match self.connections.get(id).is_some_and(|it| it.asked.is_some()) {
+            true => self.ask_about_filters(now, id, session, subscribe, &rulings),
+            false => Ok(()),
+        };
+        let served =
+            asked.and_then(|()| self.open_readers(now, (id, session), [sent, subscribe], &rulings));
+        if served.is_err() && !rulings.is_empty() {
+            self.connections.hooked_client(slot_of(id)).rulings = std::mem::take(&mut rulings);
         }
+        let served = served?;
         self.connections.explain(slot_of(id), subscribe.packet_id, &rulings);
-        if self.sessions.get(session).is_some_and(|session| session.durable.is_some()) {
-            self.propose_subscribe(now, id, session, subscribe, &rulings);
+        if self.sessions.get(session).is_some_and(|session| session.durable.is_some())
+            && (served.is_empty() || served.len() < filters.iter().count())
+        {
+            self.propose_subscribe(now, id, session, subscribe, (&rulings, &served));
             return Ok(());
         }
         let mut reason_codes = Vec::new();
         let mut cursors = Vec::new();
         let mut seq = InterestSeq::default();
         for (position, filter) in ruled_subscriptions(subscribe, &rulings).enumerate() {
+            if let Some(reason_code) = served.get(&position) {
+                reason_codes.push(*reason_code);
+                continue;
+            }
             if position >= self.config.sessions.subscriptions_max as usize {
                 // More than a session may hold: not worth a look.
                 self.counters.limits.subscriptions += 1;
@@ -215,14 +226,16 @@ impl Engine {
             rulings = self.rule_filters(now, slot_of(id), subjects)?;
             self.connections.explain(slot_of(id), unsubscribe.packet_id, &rulings);
         }
+        let served = self.unsubscribe_readers(now, slot, unsubscribe, &rulings);
         if self.sessions.get(slot).is_some_and(|session| session.durable.is_some()) {
-            self.proposals().propose_client_unsubscribe(id, slot, unsubscribe, &rulings);
+            self.proposals().propose_client_unsubscribe(id, slot, unsubscribe, &rulings, &served);
             return Ok(());
         }
         let mut reason_codes = Vec::new();
         for (position, filter) in unsubscribe.filters.iter().enumerate() {
             // A session holds no more than that; the rest is not worth a look.
             reason_codes.push(match position < self.config.sessions.subscriptions_max as usize {
+                true if served.contains_key(&position) => served[&position],
                 true => ruled_filter(filter, rulings.get(position))
                     .map_or_else(|code| code, |filter| self.unsubscribe_one(now, slot, filter)),
                 false => ReasonCode::ImplementationSpecificError,

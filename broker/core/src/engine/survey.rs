@@ -22,13 +22,14 @@ impl Engine {
         from: usize,
         visitor: &mut impl SubscriptionVisitor,
     ) -> Option<usize> {
-        self.sessions.step(from, |_, session| {
+        self.sessions.step(from, |slot, session| {
             if session.durable.is_some() || visitor.is_done_at(session.client_id.as_str()) {
                 return 0;
             }
             let all = session.in_flight.deliveries().chain(session.queue.iter());
             let shares = all.map(|delivery| delivery.share.as_deref());
-            show(session.as_holder(), session.filters(), shares, visitor)
+            let readers = self.readers.of(slot).map(|reader| reader.listed());
+            show(session.as_holder(), session.filters().chain(readers), shares, visitor)
         })
     }
 
@@ -38,7 +39,7 @@ impl Engine {
         let Some(slot) = self.sessions.slot_of(client_id) else { return false };
         let session = self.sessions.get(slot).filter(|session| session.is_served_here());
         let Some(at) = session.and_then(|session| session.subscription(filter)) else {
-            return false;
+            return self.end_reader(now, slot, filter);
         };
         self.remove_subscription(now, slot, at);
         true

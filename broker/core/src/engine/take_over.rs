@@ -17,7 +17,10 @@ impl Engine {
         clean_start: bool,
     ) -> Option<Box<SessionState>> {
         let slot = self.end_connection_of(now, client_id, clean_start)?;
-        self.registry().take_session(slot)
+        let readers = self.pack_readers(slot);
+        let mut state = self.registry().take_session(slot)?;
+        state.subscriptions.extend(readers);
+        Some(state)
     }
 
     /// Closes the connection that has the Client Identifier here, if any; gives what there is of a

@@ -31,6 +31,7 @@ impl Engine {
         self.look_for_newcomers(now);
         self.publish_delayed(now);
         self.propose_lost(now);
+        self.time_readers(now);
         self.look_at_unseen(now);
         if self.timers.wants_compaction() {
             let (connections, sessions) = (&self.connections, &self.sessions);
@@ -55,6 +56,7 @@ impl Engine {
             self.newcomers.next(),
             self.delayed.next().filter(|_| self.takes_due()),
             self.durable.next_lost(),
+            self.readers.next_timeout(),
             self.durable.next_unseen(),
         ];
         let timer = self.timers.next().map(|at| at.max(self.timers.paused_until));

@@ -4,10 +4,10 @@
 
 use std::collections::VecDeque;
 
-use super::Since;
 use super::delivery::Delivery;
 use super::on_demand::Unwritten;
 use super::state::InFlightState;
+use super::{ReaderTag, Since};
 use crate::types::{PacketId, QoS};
 
 /// What the client owes.
@@ -126,7 +126,7 @@ impl InFlight {
     pub(crate) fn into_shared(self) -> impl Iterator<Item = Delivery> {
         let is_owed = |entry: &Entry| entry.awaits == Awaits::PubAck;
         let deliveries = self.entries.into_iter().filter(is_owed).filter_map(|e| e.delivery);
-        deliveries.filter(|delivery| delivery.share.is_some())
+        deliveries.filter(|delivery| delivery.share.as_deref().is_some_and(|it| !ReaderTag::is(it)))
     }
 
     /// Whether a new message may be sent: everything older is sent, the client's window has room,

@@ -14,6 +14,7 @@ pub(crate) mod inspect;
 mod new_subscriptions;
 mod on_demand;
 mod queue;
+mod reader_tag;
 mod state;
 mod subscriptions;
 mod table;
@@ -37,6 +38,7 @@ pub(crate) use inspect::Since;
 pub(crate) use new_subscriptions::NewSubscriptions;
 pub(crate) use on_demand::OnDemand;
 pub(crate) use queue::{Queue, QueueLimits};
+pub(crate) use reader_tag::ReaderTag;
 pub use state::{
     DeliveryState, InFlightState, RestMessage, RetainedProgress, SessionState, SubscriptionState,
 };

@@ -165,6 +165,9 @@ fn further_fields(event: Event, sample: &Message) -> Value {
         Event::Subscribed | Event::Unsubscribed => json!({"topic": "test", "qos": sample.qos}),
         Event::Dropped => dropped("no_subscribers"),
         Event::DeliveryDropped => dropped("queue_full"),
+        Event::StreamOvertaken => json!({"topic": "#", "stream_name": "test", "stream_missed": 1}),
+        Event::StreamGivenUp => json!({"topic": "#", "stream_name": "test", "stream_group": "test",
+            "stream_id": now.saturating_mul(1000), "stream_tries": 5}),
         Event::SchemaFailed => {
             let mut fields = dropped("temperature is missing");
             (fields["validation"], fields["outcome"]) = ("test".into(), "refused".into());

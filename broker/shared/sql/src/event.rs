@@ -21,11 +21,15 @@ pub enum Event {
     DeliveryDropped,
     /// A message or a connection has failed a schema.
     SchemaFailed,
+    /// Retention has removed messages that a reader of a stream had not read.
+    StreamOvertaken,
+    /// A group has given up on a message of a stream.
+    StreamGivenUp,
 }
 
 impl Event {
     /// Every event.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 10] = [
         Self::Connected,
         Self::Disconnected,
         Self::Connack,
@@ -34,6 +38,8 @@ impl Event {
         Self::Dropped,
         Self::DeliveryDropped,
         Self::SchemaFailed,
+        Self::StreamOvertaken,
+        Self::StreamGivenUp,
     ];
 
     /// The topic on which the broker hands it to rules.
@@ -56,6 +62,8 @@ impl Event {
             Self::SchemaFailed => {
                 ["$events/schema_validation_failed", "$events/schema_validation/failed"]
             }
+            Self::StreamOvertaken => ["$events/stream_overtaken", "$events/stream/overtaken"],
+            Self::StreamGivenUp => ["$events/stream_given_up", "$events/stream/given_up"],
         }
     }
 
@@ -87,6 +95,10 @@ impl Event {
             Self::Dropped => &[CLIENT, MESSAGE],
             Self::DeliveryDropped => &[CLIENT, MESSAGE, "from_clientid from_username"],
             Self::SchemaFailed => &[CLIENT, MESSAGE, "validation outcome"],
+            Self::StreamOvertaken => &[CLIENT, "topic stream_name stream_group stream_missed"],
+            Self::StreamGivenUp => {
+                &[CLIENT, "topic stream_name stream_group stream_id stream_tries"]
+            }
         };
         COMMON_FIELDS.into_iter().chain(groups.iter().flat_map(|group| group.split(' ')))
     }

@@ -162,6 +162,9 @@ impl Worker {
                     }
                 }
                 () = sleep(due) => self.handle_timeout(),
+                () = std::future::poll_fn(|context| self.engine.poll_streams(context)) => {
+                    self.engine.read_streams(self.now());
+                }
             }
         }
     }

@@ -78,6 +78,7 @@ impl Worker {
             // For the log of a process.
             Effect::Ask { .. }
             | Effect::Dropping { .. }
+            | Effect::ReaderTrouble { .. }
             | Effect::Refused { .. }
             | Effect::Denied { .. } => {}
             // No simulated broker serves `$CONTROL`.

@@ -7,7 +7,7 @@
 //! Behind the sessions stand the delayed messages: `[u64 last number][u64 messages]`, then per
 //! message `[u32 length][message]`. What has a length in front is postcard. From feature level 5 on, the
 //! feeds follow (`feeds.rs`), and from level 7 on `[u32 length][broadcasts][u32 length][sweeps]` and the
-//! kept wills (`wills/table.rs`). Level 8 adds the streams (`streams/snapshot.rs`).
+//! kept wills (`wills/table.rs`). Level 8 adds the streams (`streams/snapshot.rs`) and their readers.
 //! From level 8 on, `[u32 length][idempotency keys]` stands before the wills.
 //!
 //! With links, a session has no messages in front and an empty queue. Its queue follows it (`linked.rs`).
@@ -46,6 +46,7 @@ pub struct SessionsSnapshot {
     sweeps: Sweeps,
     feeds: FeedsState,
     pub(crate) streams: StreamsState,
+    reading: super::reading::Reading,
     wills: super::wills::Wills,
 }
 
@@ -75,6 +76,7 @@ impl SessionStore {
             sweeps: control.sweeps.clone(),
             feeds,
             streams: self.streams().snapshot(),
+            reading: self.reading().clone(),
             wills: self.wills().clone(),
         }
     }
@@ -92,7 +94,8 @@ impl SessionStore {
             keys: snapshot.keys,
             ..Control::default()
         };
-        PreparedSessions::new(self.seed, control, records, turns, (feeds, snapshot.streams), wills)
+        let queues = (feeds, snapshot.streams, snapshot.reading);
+        PreparedSessions::new(self.seed, control, records, turns, queues, wills)
     }
 
     /// Replaces everything by a snapshot's.

@@ -8,7 +8,7 @@ use crate::durable_sessions::entry::{Entry, Progress};
 use crate::durable_sessions::packet_id_of;
 use crate::durable_sessions::record::{SPAN_MAX, SessionRecord};
 use crate::router::Message;
-use crate::session::{DeliveryState, InFlightState, SessionState};
+use crate::session::{DeliveryState, InFlightState, ReaderTag, SessionState};
 use crate::stored::{Cache, MessageKey, MessageLost, MessageStore, StoredMessage};
 use crate::types::{Millis, QoS};
 
@@ -120,7 +120,7 @@ fn plain(
                 qos: entry.qos(),
                 retain: entry.retain(),
                 subscription_ids: entry.subscription_ids().unwrap_or_default().to_vec(),
-                share: entry.share().cloned(),
+                share: entry.share().filter(|share| !ReaderTag::is(share)).cloned(),
             });
         }
         match delivery {

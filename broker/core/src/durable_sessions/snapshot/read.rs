@@ -8,6 +8,7 @@ use super::form::{ClaimedForm, record_of};
 use super::{Records, SessionsSnapshot};
 use crate::cluster_state::Feature;
 use crate::durable_sessions::delayed::Delayed;
+use crate::durable_sessions::reading::Reading;
 use crate::durable_sessions::record::SessionRecord;
 use crate::stored::{RangeReader, Source};
 
@@ -67,14 +68,25 @@ impl SessionsSnapshot {
             true => crate::durable_sessions::wills::Wills::read(reader)?,
             false => Default::default(),
         };
-        let streams = match Feature::Streams.is_in(feature_level) {
+        let (streams, reading) = match Feature::Streams.is_in(feature_level) {
             true => {
                 let streams = crate::streams::StreamsState::read(reader, source)?;
                 super::feeds::read_places(&mut feeds, reader)?;
-                streams
+                (streams, Reading::read(reader)?)
             }
             false => Default::default(),
         };
-        Some(Self { control, records, delayed, keys, broadcasts, sweeps, feeds, streams, wills })
+        Some(Self {
+            control,
+            records,
+            delayed,
+            keys,
+            broadcasts,
+            sweeps,
+            feeds,
+            streams,
+            reading,
+            wills,
+        })
     }
 }

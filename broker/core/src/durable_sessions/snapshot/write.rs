@@ -79,6 +79,7 @@ impl SessionsSnapshot {
         if Feature::Streams.is_in(feature_level) {
             self.streams.write(sink)?;
             super::feeds::write_places(&self.feeds, sink)?;
+            self.reading.write(sink)?;
         }
         Ok(())
     }

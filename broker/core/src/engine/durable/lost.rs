@@ -286,6 +286,6 @@ impl DurablePart {
     }
 }
 
-pub(super) const fn is_lost(verdict: Verdict) -> bool {
+pub(in crate::engine) const fn is_lost(verdict: Verdict) -> bool {
     matches!(verdict, Verdict::Refused | Verdict::Unavailable | Verdict::Unknown)
 }

@@ -24,7 +24,8 @@ use std::sync::Arc;
 pub(super) use for_state::ForState;
 pub(super) use inbound::{Proposed, Published};
 pub(super) use keyed::Keyed;
-pub(super) use settle::Wait;
+pub(super) use lost::is_lost;
+pub(super) use settle::{Verdict, Wait};
 pub(super) use wills::WillEnd;
 
 use super::{DropReason, Effect, Engine, ProposalId};
@@ -111,6 +112,11 @@ impl DurablePart {
         self.get().map(|durable| &*durable.store)
     }
 
+    /// The store, wherever the sessions live.
+    pub(super) fn store(&self) -> Option<&Arc<SessionStore>> {
+        self.proposer().map(|durable| &durable.store)
+    }
+
     /// The part, even if it serves only feeds.
     fn proposer(&self) -> Option<&Durable> {
         self.0.as_deref()
@@ -179,7 +185,7 @@ impl Proposals<'_> {
         }
     }
 
-    fn hand_over_batches(&mut self) {
+    pub(super) fn hand_over_batches(&mut self) {
         let Some(durable) = self.durable.get_mut() else { return };
         durable.has_retained = false;
         durable.sealed.extend(durable.open.take());
@@ -205,7 +211,7 @@ impl Proposals<'_> {
 
 impl DurablePart {
     /// Adds an operation to the pass's batches.
-    fn push_operation(&mut self, operation: &Operation<'_>, wait: Wait, reach: Reach) {
+    pub(super) fn push_operation(&mut self, operation: &Operation<'_>, wait: Wait, reach: Reach) {
         let Some(durable) = self.get_mut() else { return };
         // Another reach is another batch, so that nobody waits for more than is needed. What nobody
         // waits for goes with any.

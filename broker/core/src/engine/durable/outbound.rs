@@ -12,12 +12,14 @@ use super::settle::Verdict;
 use super::{Reach, Wait};
 use crate::codec::ReasonCode;
 use crate::connection::ConnectionSlot;
-use crate::durable_sessions::{MessageForm, Operation, Outbound, SessionRef, packet_id_of, seq_of};
+use crate::durable_sessions::{
+    LeaseEnd, MessageForm, Operation, Outbound, SessionRef, packet_id_of, seq_of,
+};
 use crate::engine::durable::DurablePart;
 use crate::engine::parts::{Deliveries, Proposals};
 use crate::engine::trace::Lost;
 use crate::retained::RetainedMessage;
-use crate::session::{Delivery, RetainedCursor, SessionSlot, Sessions, Since};
+use crate::session::{Delivery, ReaderTag, RetainedCursor, SessionSlot, Sessions, Since};
 use crate::stored::MessageLost;
 use crate::types::{ConnectionId, Millis, PacketId, QoS};
 
@@ -126,7 +128,7 @@ impl Proposals<'_> {
         connection: ConnectionSlot,
         outbound: Outbound,
     ) -> Option<Stop> {
-        let Outbound { seq, message, qos, retain, subscription_ids } = outbound;
+        let Outbound { seq, message, qos, retain, subscription_ids, reader } = outbound;
         let packet_id = packet_id_of(seq);
         let session = self.sessions.get_mut(slot)?;
         let Some(message) = message else {
@@ -146,9 +148,15 @@ impl Proposals<'_> {
             Ok(message) => message,
             Err(lost) => return Some(Stop::Lost(lost)),
         };
-        if !session.may_take_queued(message.topic()) {
+        let may_take = match reader.as_deref().and_then(ReaderTag::split) {
+            Some((_, text)) => self.reader_takes((slot, text), &message, packet_id, dup),
+            None => Some(session.may_take_queued(message.topic())),
+        };
+        if may_take == Some(false) {
             self.counters.dropped.receive_denied += 1;
             self.outputs().tap(|tap| tap.lost_kept(slot, &message, Lost::Denied));
+        }
+        if may_take != Some(true) {
             self.finish_seq(slot, seq);
             return None;
         }
@@ -167,7 +175,7 @@ impl Proposals<'_> {
                 return Some(Stop::Unanswered);
             }
         }
-        let (share, number, since) = (None, 0, Since::UNKNOWN);
+        let (share, number, since) = (reader, 0, Since::UNKNOWN);
         let delivery = Delivery { message, qos, retain, subscription_ids, share, number, since };
         let sent = self.outputs().send_delivery(now, connection, &delivery, Some(packet_id), dup);
         if sent == Sent::TooLarge {
@@ -201,6 +209,8 @@ impl Proposals<'_> {
     }
 
     fn finish_seq(&mut self, slot: SessionSlot, seq: u64) {
+        // An acknowledgement has ended a group's lease already. Otherwise the message was not sent.
+        self.readers.delivered(slot, packet_id_of(seq), LeaseEnd::Passed);
         if let Some(view) = self.sessions.get_mut(slot).and_then(|s| s.durable.as_mut()) {
             view.acknowledged.push(seq);
             self.mark(slot);
@@ -234,7 +244,7 @@ impl Proposals<'_> {
         }
     }
 
-    pub(super) fn flush_session(&mut self, slot: SessionSlot) {
+    pub(in crate::engine) fn flush_session(&mut self, slot: SessionSlot) {
         let connection = self.sessions.get(slot).and_then(|session| session.connection);
         let connection = connection.and_then(|at| self.connections.at(at)).map(|state| state.id);
         let Some(session) = self.sessions.get_mut(slot) else { return };

@@ -9,6 +9,7 @@ use super::subscribe::{DurableSubscribe, DurableUnsubscribe};
 use crate::codec::ReasonCode;
 use crate::connection::{AckKind, slot_of};
 use crate::durable_sessions::{KeyOutcome, OperationOutcome};
+use crate::engine::streams::ReadingWait;
 use crate::session::{RetainedCursor, SessionSlot};
 use crate::types::{ClientId, ConnectionId, Millis, PacketId};
 
@@ -35,6 +36,8 @@ pub(in crate::engine) enum Wait {
     Will(ConnectionId),
     /// Nothing, but the end of a kept will is proposed until the state has it.
     WillEnd(Box<super::WillEnd>),
+    /// A reader of a stream.
+    Reading(Box<ReadingWait>),
     /// SUBACK.
     Subscribe(ConnectionId, Box<DurableSubscribe>),
     /// UNSUBACK.
@@ -121,6 +124,7 @@ impl Engine {
     fn settle_wait(&mut self, now: Millis, wait: Wait, verdict: Verdict) {
         match wait {
             Wait::Nothing => {}
+            Wait::Reading(wait) => self.settle_reading(now, *wait, verdict),
             Wait::Offer(bytes) => self.offered(now, bytes, verdict),
             Wait::Detach(end) => self.durable.detached(now, *end, verdict),
             Wait::Look(client_id, claim) => self.proposals().looked(now, client_id, claim, verdict),
@@ -177,7 +181,7 @@ impl Engine {
 
     /// Whether the connection is there and what it proposed is done; else it is closed: the client
     /// comes again and finds what is true.
-    pub(super) fn goes_on(
+    pub(in crate::engine) fn goes_on(
         &mut self,
         now: Millis,
         connection: ConnectionId,

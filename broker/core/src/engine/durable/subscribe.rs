@@ -13,6 +13,7 @@ use crate::durable_sessions::{Operation, SessionRef};
 use crate::engine::events::Event;
 use crate::engine::hooks::{ruled_filter, ruled_subscriptions};
 use crate::engine::parts::Proposals;
+use crate::engine::streams::Served;
 use crate::hooks::Ruling;
 use crate::session::{DurableView, SessionSlot, Sessions, Subscription, SubscriptionState};
 use crate::topic::is_shared;
@@ -22,7 +23,7 @@ use crate::types::{ConnectionId, Millis, PacketId};
 #[derive(Debug)]
 pub(in crate::engine) struct DurableSubscribe {
     packet_id: PacketId,
-    /// One for each filter: the Subscription to make, or why there is none.
+    /// One for each filter: the Subscription to make, or its reason code.
     filters: Vec<Result<Subscription, ReasonCode>>,
 }
 
@@ -42,11 +43,12 @@ impl Engine {
         id: ConnectionId,
         slot: SessionSlot,
         subscribe: &Subscribe<'_>,
-        rulings: &[Ruling],
+        (rulings, served): (&[Ruling], &Served),
     ) {
         let mut filters = Vec::new();
         for (position, filter) in ruled_subscriptions(subscribe, rulings).enumerate() {
             filters.push(match position < self.config.sessions.subscriptions_max as usize {
+                true if served.contains_key(&position) => Err(served[&position]),
                 true => filter.and_then(|filter| {
                     self.deliveries().check_subscription(slot, &filter, subscribe.subscription_id)
                 }),
@@ -184,10 +186,12 @@ impl Proposals<'_> {
         slot: SessionSlot,
         unsubscribe: &Unsubscribe<'_>,
         rulings: &[Ruling],
+        served: &Served,
     ) {
         let mut filters: Vec<Result<Box<str>, ReasonCode>> = Vec::new();
         for (position, filter) in unsubscribe.filters.iter().enumerate() {
-            let filter = match ruled_filter(filter, rulings.get(position)) {
+            let ruled = ruled_filter(filter, rulings.get(position));
+            let filter = match served.get(&position).map_or(ruled, |code| Err(*code)) {
                 Ok(filter) => filter,
                 Err(reason_code) => {
                     filters.push(Err(reason_code));
@@ -256,7 +260,7 @@ impl Sessions {
     }
 
     /// How the state names the session and its time on this connection.
-    pub(super) fn durable_key(&self, slot: SessionSlot) -> Option<(Box<str>, u64)> {
+    pub(in crate::engine) fn durable_key(&self, slot: SessionSlot) -> Option<(Box<str>, u64)> {
         let session = self.get(slot)?;
         let attachment = session.durable.as_ref()?.attachment;
         Some((session.client_id.as_str().into(), attachment))

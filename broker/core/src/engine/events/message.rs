@@ -6,7 +6,7 @@ use super::client::snake_case;
 use super::{Event, payload_of, without_nulls};
 use crate::codec::ReasonCode;
 use crate::codec::packet::{Publish, PublishProperties};
-use crate::durable_sessions::{Loss, Undelivered};
+use crate::durable_sessions::{Loss, Selection, Undelivered};
 use crate::engine::Engine;
 use crate::engine::parts::Deliveries;
 use crate::engine::publish::CONTROL_PREFIX;
@@ -118,6 +118,27 @@ impl Deliveries<'_> {
         for Undelivered { at, client_id, username, message, loss } in drops {
             let stamp = Stamp::of(*at, client_id.as_str(), username.as_deref());
             self.emit_stored_loss(stamp, message, *loss);
+        }
+    }
+
+    /// Retention has taken so many messages from a reader of this session.
+    pub(in crate::engine) fn emit_overtaken(
+        &mut self,
+        now: Millis,
+        slot: SessionSlot,
+        of: &Selection,
+        missed: u64,
+    ) {
+        if let Some(stamp) = self.event_stamp(now, Event::Overtaken, slot)
+            && self.has_room_for_events()
+        {
+            let fields = json!({
+                "stream_name": of.stream,
+                "stream_group": of.group,
+                "stream_missed": missed,
+                "topic": of.filter,
+            });
+            self.durable.emit(Event::Overtaken, stamp, fields);
         }
     }
 

@@ -35,10 +35,12 @@ pub(super) enum Event {
     DeliveryDropped,
     /// A message or a connection fails a schema.
     SchemaFailed,
+    /// Retention has removed messages that a reader of a stream had not read.
+    Overtaken,
 }
 
 /// The topic and the field `event` of each kind, in the order of [`Event`].
-const NAMES: [(&str, &str); 8] = [
+const NAMES: [(&str, &str); 9] = [
     ("$events/client_connected", "client.connected"),
     ("$events/client_disconnected", "client.disconnected"),
     ("$events/client_connack", "client.connack"),
@@ -47,6 +49,7 @@ const NAMES: [(&str, &str); 8] = [
     ("$events/message_dropped", "message.dropped"),
     (UNDELIVERED_TOPIC, "delivery.dropped"),
     (FAILURE_TOPIC, "schema.validation_failed"),
+    ("$events/stream_overtaken", "stream.overtaken"),
 ];
 
 /// The events of the current pass, and the kinds that feeds want.

@@ -42,13 +42,14 @@ impl Engine {
         true
     }
 
-    /// Whether the connection's next packet waits for a source of identity, an extension or its turn.
+    /// Whether the connection's next packet waits for a source of identity, an extension, the log or its turn.
     #[must_use]
     pub fn holds_packet(&self, id: ConnectionId) -> bool {
         let visitor = self.gating.visitors.get(slot_of(id) as usize);
         visitor.is_some_and(|visitor| visitor.is_waiting)
             || self.awaits_answer(id)
             || self.awaits_ruling(id)
+            || self.readers.holds_packet(id)
     }
 
     /// Begins a new share of work, and gives it to those who wait.

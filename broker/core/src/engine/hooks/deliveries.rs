@@ -9,6 +9,7 @@ use broker_policy::Action;
 use crate::codec::packet::{Publish, PublishAck};
 use crate::codec::{PublishHeader, ReasonCode};
 use crate::connection::{ConnectionSlot, Held, slot_of};
+use crate::durable_sessions::LeaseEnd;
 use crate::engine::gate::PASS_STEPS_MAX;
 use crate::engine::outgoing::{Exit, Outgoing, Sent};
 use crate::engine::parts::Outputs;
@@ -134,6 +135,7 @@ impl Engine {
             self.outputs().send_publish(now, slot, &mut outgoing, header, &held.ids) == Sent::Yes
         };
         if let Some(packet_id) = header.packet_id.filter(|_| !is_sent) {
+            self.readers.delivered(session, packet_id, LeaseEnd::Passed);
             // An error says that the client has answered what it never got.
             let _ = match header.qos {
                 // The client may have it from its last connection, and then waits for PUBREL.

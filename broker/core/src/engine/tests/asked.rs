@@ -11,7 +11,7 @@ use crate::types::{ConnectionId, QoS};
 const NOTHING: [&str; 0] = [];
 
 /// Connects `ann`, whose will may go to `gone`. Her CONNACK and what follows it stay to be received.
-fn enter(rig: &mut Rig, connect: Connect<'_>) -> ConnectionId {
+pub(super) fn enter(rig: &mut Rig, connect: Connect<'_>) -> ConnectionId {
     let ann = OutsideUser { source: "web".into(), is_asked: true, ..OutsideUser::default() };
     let id = rig.open();
     rig.answers.authenticate = false;
@@ -35,7 +35,13 @@ fn subscribed(rig: &mut Rig, connect: Connect<'_>) -> ConnectionId {
 
 /// Answers the only open question, which must be this one, a millisecond later.
 #[track_caller]
-fn answer(rig: &mut Rig, action: Action, topic: &str, is_allowed: bool, kept_millis: u64) {
+pub(super) fn answer(
+    rig: &mut Rig,
+    action: Action,
+    topic: &str,
+    is_allowed: bool,
+    kept_millis: u64,
+) {
     rig.settle();
     let asked: Vec<_> =
         rig.effects.drain(..).filter(|one| matches!(one, Effect::Ask { .. })).collect();

@@ -52,6 +52,7 @@ mod shared_property;
 mod shared_strategy;
 mod shared_two_engines;
 mod state;
+mod streams;
 mod subscribe;
 mod sys;
 mod timeline;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
+use std::task::{Context, Waker};
 
 use broker_policy::{
     Acl, AclType, Client, DefaultAccess, Group, Policy, Record, Role, RoleAssignment, Settings,
@@ -217,13 +218,22 @@ impl Rig {
         let mut effects = Vec::new();
         loop {
             self.engine.take_effects(&mut effects);
-            if effects.is_empty() {
+            if effects.is_empty() && !self.read_streams() {
                 return;
             }
             for effect in effects.drain(..) {
                 self.answer(effect);
             }
         }
+    }
+
+    /// Gives the readers of streams one pass; false if they want none.
+    pub(super) fn read_streams(&mut self) -> bool {
+        let is_ready = self.engine.poll_streams(&Context::from_waker(Waker::noop())).is_ready();
+        if is_ready {
+            self.engine.read_streams(self.now);
+        }
+        is_ready
     }
 
     fn answer(&mut self, effect: Effect) {

@@ -152,6 +152,7 @@ impl World {
             Effect::Withdraw { .. }
             | Effect::Ask { .. }
             | Effect::Dropping { .. }
+            | Effect::ReaderTrouble { .. }
             | Effect::Refused { .. }
             | Effect::Denied { .. }
             | Effect::Control(_)

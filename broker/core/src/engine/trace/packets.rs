@@ -144,6 +144,9 @@ impl<'a> Probe<'a> {
         };
         for (filter, qos) in filters {
             self.taps.record(marks, None, || {
+                // Rights concern the filter inside the address of a stream.
+                let (whole, inner) = (filter, crate::engine::streams::inner_filter(filter, true));
+                let filter = inner.unwrap_or(filter);
                 let own = config.own_filter(listener, filter);
                 let filter = own.as_deref().unwrap_or(filter);
                 let verdict = match who.rights {
@@ -152,7 +155,7 @@ impl<'a> Probe<'a> {
                     _ => TraceVerdict::Refused,
                 };
                 TraceEvent {
-                    topic: Some(shortened(filter)),
+                    topic: Some(shortened(inner.map_or(filter, |_| whole))),
                     qos: qos.map(QoS::as_u8),
                     packet_id: Some(packet_id.get()),
                     ..who.event(In, packet, who.ruling(verdict, action, filter))

@@ -381,6 +381,7 @@ impl Driver {
             Effect::Withdraw { .. }
             | Effect::Ask { .. }
             | Effect::Dropping { .. }
+            | Effect::ReaderTrouble { .. }
             | Effect::Refused { .. }
             | Effect::Control(_)
             | Effect::Denied { .. }

@@ -1,0 +1,90 @@
+//! Who reads the streams, and how far: the readers of durable sessions, and the groups. Pure.
+//!
+//! Applying never reads a message of a stream. Workers do, and propose what they have found.
+
+mod apply;
+mod groups;
+mod operation;
+mod work_queue;
+
+use std::io;
+use std::sync::MutexGuard;
+
+use rpds::RedBlackTreeMapSync;
+
+pub(crate) use groups::GROUP_LIMITS;
+pub use groups::GroupStatus;
+pub use operation::{
+    LeaseEnd, MemberId, Position, ReaderState, ReadingOperation, Report, Scan, Selection,
+};
+pub(crate) use work_queue::{Job, SUPPLY};
+
+use super::store::{SessionStore, lock};
+use crate::stored::{RangeReader, Sink};
+use crate::types::ClientId;
+
+/// The replicated state of all readers. A clone shares what is large.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Reading {
+    /// Apart from the sessions, so that those without a reader pay nothing.
+    readers: RedBlackTreeMapSync<ClientId, Vec<ReaderState>>,
+    pub(super) groups: groups::Groups,
+}
+
+impl Reading {
+    /// `[u32 length][groups]`, and a list of sessions with their readers.
+    pub(super) fn write(&self, sink: &mut Sink<'_>) -> io::Result<()> {
+        sink.put_part(&self.groups)?;
+        sink.put_list(self.readers.iter(), |_, session| session)
+    }
+
+    pub(super) fn read(from: &mut RangeReader<'_>) -> Option<Self> {
+        let mut reading = Self { groups: from.take_part()?, ..Self::default() };
+        from.take_list(|(client_id, readers)| {
+            reading.readers.insert_mut(client_id, readers);
+            Some(())
+        })?;
+        Some(reading)
+    }
+
+    pub(super) fn session_ended(&mut self, client_id: &str) {
+        if self.readers.contains_key(client_id) {
+            self.readers.remove_mut(client_id);
+        }
+    }
+
+    /// Takes a reader out of its session.
+    pub(super) fn close(&mut self, client_id: &str, text: &str) -> Option<ReaderState> {
+        let readers = self.readers.get_mut(client_id)?;
+        let closed = readers.remove(readers.iter().position(|it| it.tag.text() == text)?);
+        if readers.is_empty() {
+            self.readers.remove_mut(client_id);
+        }
+        Some(closed)
+    }
+}
+
+impl SessionStore {
+    pub(super) fn reading(&self) -> MutexGuard<'_, Reading> {
+        lock(&self.reading)
+    }
+
+    /// The readers of a durable session.
+    pub(crate) fn readers_of(&self, client_id: &str) -> Vec<ReaderState> {
+        self.reading().readers.get(client_id).cloned().unwrap_or_default()
+    }
+
+    /// Where one of them stands.
+    pub(crate) fn position_of(&self, client_id: &str, text: &str) -> Option<Position> {
+        let reading = self.reading();
+        let mut readers = reading.readers.get(client_id)?.iter();
+        readers.find(|reader| reader.tag.text() == text).map(|reader| reader.position)
+    }
+}
+
+impl ReaderState {
+    /// What a list of Subscriptions shows.
+    pub(crate) fn listed(&self) -> (&str, crate::codec::packet::SubscriptionOptions) {
+        (self.tag.text(), self.options)
+    }
+}

@@ -1,0 +1,209 @@
+//! Deals the messages of one filter among a group's members. Pure.
+//!
+//! The queue knows offsets and no topics: workers scan the stream, and say which messages match. A
+//! message that has failed is dealt alone, so its further failures are its own.
+
+use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Unbounded};
+
+use serde::{Deserialize, Serialize};
+
+use super::{LeaseEnd, MemberId, Position, Scan};
+use crate::types::NodeId;
+
+/// Members of one queue. A further one is refused.
+pub(super) const MEMBERS_MAX: usize = 1_000;
+
+/// A queue asks for more while fewer messages wait, and gets at most so many at once.
+pub(crate) const SUPPLY: usize = 512;
+
+/// With so many messages that no member may have, a queue takes no further ones.
+const PARKED_MAX: usize = 10_000;
+
+/// A message that is not finished.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Job {
+    pub(crate) offset: u64,
+    pub(crate) id: u64,
+    /// Deliveries that have failed.
+    pub(crate) failures: u32,
+    /// After a member has passed it on: all members up to this rank have done so.
+    passed: Option<u64>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Member {
+    /// The start of its broker's process.
+    start: u64,
+    /// Higher for those that have joined later.
+    rank: u64,
+    window: u16,
+    leases: BTreeMap<u64, Job>,
+    /// Whether its last delivery has failed. It then gets one message at a time.
+    is_failing: bool,
+}
+
+/// What became of a group's messages.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Tally {
+    pub(super) redelivered: u64,
+    pub(super) given_up: u64,
+    pub(super) missed: u64,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct WorkQueue {
+    pub(super) epoch: u64,
+    /// Where the next scan begins.
+    pub(super) next: Position,
+    /// By offset.
+    waiting: BTreeMap<u64, Job>,
+    /// What all members have passed on. It waits for another member.
+    parked: BTreeMap<u64, Job>,
+    members: BTreeMap<MemberId, Member>,
+    /// Who was dealt a message last.
+    turn: Option<MemberId>,
+    /// The last number of a lease or a rank.
+    number: u64,
+}
+
+impl WorkQueue {
+    pub(super) fn restart(&mut self, epoch: u64, next: Position) {
+        (self.epoch, self.next) = (epoch, next);
+        (self.waiting, self.parked) = Default::default();
+        self.members.values_mut().for_each(|member| member.leases.clear());
+    }
+
+    /// False if there are too many members.
+    pub(super) fn join(&mut self, id: MemberId, start: u64, window: u16) -> bool {
+        if self.members.len() >= MEMBERS_MAX && !self.members.contains_key(&id) {
+            return false;
+        }
+        self.number += 1;
+        let member = self.members.entry(id).or_default();
+        (member.start, member.rank, member.window) = (start, self.number, window);
+        self.waiting.append(&mut self.parked);
+        true
+    }
+
+    /// Takes a member's leases back without counting a try, and returns their number.
+    pub(super) fn leave(&mut self, id: MemberId) -> u64 {
+        let leases = self.members.remove(&id).unwrap_or_default().leases;
+        self.waiting.extend(leases.values().map(|job| (job.offset, *job)));
+        leases.len() as u64
+    }
+
+    pub(super) fn supply(&mut self, scan: &Scan, tally: &mut Tally) {
+        if scan.epoch != self.epoch {
+            return;
+        }
+        for jobs in [&mut self.waiting, &mut self.parked] {
+            let kept = jobs.split_off(&scan.first);
+            tally.missed += std::mem::replace(jobs, kept).len() as u64;
+        }
+        tally.missed += scan.from.saturating_sub(self.next.offset);
+        // Several brokers scan the same stretch.
+        for &(offset, id) in scan.found.iter().filter(|(offset, _)| *offset >= self.next.offset) {
+            self.waiting.insert(offset, Job { offset, id, failures: 0, passed: None });
+        }
+        self.next.offset = self.next.offset.max(scan.to);
+    }
+
+    /// Ends a lease. Returns its message if that is given up.
+    pub(super) fn end(
+        &mut self,
+        id: MemberId,
+        (lease, end): (u64, LeaseEnd),
+        tries: u32,
+        tally: &mut Tally,
+    ) -> Option<Job> {
+        let member = self.members.get_mut(&id)?;
+        let mut job = member.leases.remove(&lease)?;
+        match end {
+            LeaseEnd::Done => member.is_failing = false,
+            LeaseEnd::Missed => tally.missed += 1,
+            LeaseEnd::Passed => {
+                // The first to pass it on was chosen by turn, so those before it were not asked. A
+                // rank above the lease is newer than the answer.
+                let rank = Some(member.rank).filter(|rank| *rank < lease);
+                job.passed = Some(job.passed.map_or(0, |before| rank.unwrap_or(before)));
+                self.waiting.insert(job.offset, job);
+            }
+            LeaseEnd::Failed => {
+                (member.is_failing, job.failures, job.passed) = (true, job.failures + 1, None);
+                if job.failures >= tries {
+                    tally.given_up += 1;
+                    return Some(job);
+                }
+                tally.redelivered += 1;
+                self.waiting.insert(job.offset, job);
+            }
+        }
+        None
+    }
+
+    /// Leases waiting messages, the oldest first, until one finds no member with room.
+    pub(super) fn deal(&mut self, tries: u32) {
+        let goes_alone = |job: &Job| job.failures > 0 || tries == 1;
+        while let Some(&job) = self.waiting.values().next() {
+            let has_room = |(_, member): &(&MemberId, &Member)| {
+                member.leases.values().next().is_none_or(|held| {
+                    member.leases.len() < member.window.into()
+                        && !member.is_failing
+                        && !goes_alone(held)
+                        && !goes_alone(&job)
+                })
+            };
+            let taker = if let Some(passed) = job.passed {
+                let unasked = self.members.iter().filter(|(_, member)| member.rank > passed);
+                let Some(next) = unasked.min_by_key(|(_, member)| member.rank) else {
+                    self.parked.extend(self.waiting.pop_first());
+                    continue;
+                };
+                Some(next).filter(has_room)
+            } else {
+                // Members that hang must not use up the tries.
+                let is_choosy = job.failures > 0 && self.members.values().any(|it| !it.is_failing);
+                self.in_turn().filter(|(_, it)| !(is_choosy && it.is_failing)).find(has_room)
+            };
+            let Some(id) = taker.map(|(id, _)| *id) else { return };
+            (self.turn, self.number) = (Some(id), self.number + 1);
+            self.waiting.pop_first();
+            self.members.entry(id).or_default().leases.insert(self.number, job);
+        }
+    }
+
+    fn in_turn(&self) -> impl Iterator<Item = (&MemberId, &Member)> {
+        let later = self.members.range((self.turn.map_or(Unbounded, Excluded), Unbounded));
+        later.chain(&self.members).take(self.members.len())
+    }
+
+    /// Whether this member should scan for more. One on each broker does, so that a dead broker holds
+    /// up no other. `first` is the stream's oldest message.
+    pub(super) fn wants_scan(&self, id: MemberId, first: u64) -> bool {
+        let before = self.members.range(..id).next_back();
+        before.is_none_or(|(other, _)| other.node != id.node)
+            && self.waiting.len() < SUPPLY
+            && (self.parked.len() < PARKED_MAX || self.parked.range(..first).next().is_some())
+    }
+
+    /// A member's leases behind this number; `None` if it is no member.
+    pub(super) fn leases(&self, id: MemberId, after: u64) -> Option<Vec<(u64, Job)>> {
+        let leases = self.members.get(&id)?.leases.range(after + 1..);
+        Some(leases.map(|(number, job)| (*number, *job)).collect())
+    }
+
+    /// Each member with its process.
+    pub(super) fn members(&self) -> impl ExactSizeIterator<Item = (MemberId, (NodeId, u64))> {
+        self.members.iter().map(|(id, member)| (*id, (id.node, member.start)))
+    }
+
+    pub(super) fn leased(&self) -> impl Iterator<Item = u64> {
+        self.members.values().flat_map(|member| member.leases.values().map(|job| job.offset))
+    }
+
+    /// The offsets of all unfinished messages before [`Self::next`].
+    pub(super) fn unfinished(&self) -> impl Iterator<Item = u64> {
+        self.waiting.keys().chain(self.parked.keys()).copied().chain(self.leased())
+    }
+}

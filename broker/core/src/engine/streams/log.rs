@@ -1,0 +1,142 @@
+//! What readers propose, and what follows from the outcomes.
+
+use std::borrow::Cow;
+
+use super::{Key, RETRY_MILLIS, Reader, Turn};
+use crate::durable_sessions::{
+    MemberId, MessageForm, Operation, Position, ReaderState, ReadingOperation, Report, SessionRef,
+};
+use crate::engine::durable::{Verdict, Wait, is_lost};
+use crate::engine::{Engine, Reach};
+use crate::session::SessionSlot;
+use crate::types::{ConnectionId, Millis};
+
+/// What a proposal for a queue counts beside its messages.
+const FILL_BYTES: usize = 128;
+
+/// What waits for an operation on readers.
+#[derive(Debug)]
+pub(in crate::engine) enum ReadingWait {
+    /// A SUBSCRIBE, for the filter at this place.
+    Subscribe(ConnectionId, usize),
+    /// A reader, with so many bytes for its queue.
+    Fill(Key, usize),
+    /// A member, for its Join or Supply.
+    Member { key: Key, id: MemberId, is_join: bool },
+    /// Nothing, but it is proposed until the state has it.
+    Report(Box<Report>),
+}
+
+impl Reader {
+    /// False during the pause after a failure. Its end then wakes the reader.
+    pub(super) fn may_propose(&mut self, now: Millis) -> bool {
+        if now < self.retry_at {
+            self.due_at = self.retry_at;
+        }
+        now >= self.retry_at
+    }
+}
+
+impl Engine {
+    pub(super) fn propose_reading(&mut self, operation: ReadingOperation<'_>, wait: ReadingWait) {
+        let wait = Wait::Reading(Box::new(wait));
+        self.durable.push_operation(&Operation::Reading(operation), wait, Reach::AppliedHere);
+    }
+
+    pub(super) fn propose_report(&mut self, report: Box<Report>) {
+        let wait = ReadingWait::Report(report.clone());
+        self.propose_reading(ReadingOperation::Report(Cow::Owned(*report)), wait);
+    }
+
+    /// Proposes the turn's batch for the durable queue.
+    pub(super) fn propose_fill(&mut self, turn: &Turn<'_>, of: &mut Reader, to: Option<Position>) {
+        let Some((client_id, attachment)) = self.sessions.durable_key(turn.key.slot) else {
+            return;
+        };
+        let (session, text) =
+            (SessionRef { client_id: &client_id, attachment }, of.state.tag.text());
+        let messages =
+            turn.batch.iter().map(|(offset, it)| (*offset, MessageForm::of(it))).collect();
+        let bytes = turn.batch_bytes + text.len() + FILL_BYTES;
+        // The client's acknowledgements make the room.
+        self.proposals().flush_session(turn.key.slot);
+        let fill = ReadingOperation::Fill { session, text, messages, to };
+        self.propose_reading(fill, ReadingWait::Fill(turn.key, bytes));
+        self.readers.begin_fill(bytes);
+        of.is_filling = true;
+    }
+
+    /// Stores a durable reader's position. If that is lost, the next one makes up for it.
+    pub(super) fn save_position(&mut self, slot: SessionSlot, reader: &ReaderState) {
+        let Some((client_id, attachment)) = self.sessions.durable_key(slot) else { return };
+        let (session, text) = (SessionRef { client_id: &client_id, attachment }, reader.tag.text());
+        let (messages, to) = (Vec::new(), Some(reader.position));
+        let fill = Operation::Reading(ReadingOperation::Fill { session, text, messages, to });
+        self.durable.push_operation(&fill, Wait::Nothing, Reach::Committed);
+    }
+
+    /// Ends a durable reader. It has the reach of an UNSUBSCRIBE, so that both share a batch.
+    pub(super) fn propose_close(&mut self, slot: SessionSlot, text: &str) {
+        let Some((client_id, attachment)) = self.sessions.durable_key(slot) else { return };
+        let session = SessionRef { client_id: &client_id, attachment };
+        let close = Operation::Reading(ReadingOperation::Close { session, text });
+        self.durable.push_operation(&close, Wait::Nothing, Reach::AppliedEverywhere);
+    }
+
+    pub(in crate::engine) fn settle_reading(
+        &mut self,
+        now: Millis,
+        wait: ReadingWait,
+        is: Verdict,
+    ) {
+        let is_done = is == Verdict::Done;
+        let key = match wait {
+            ReadingWait::Subscribe(id, place) => return self.opening_answered(now, id, place, is),
+            ReadingWait::Report(report) => {
+                // A batch that a later one has overtaken is stale.
+                let again = (is_lost(is) || is == Verdict::Stale).then_some(report);
+                return self.readers.lost.extend(again.map(|it| (now.plus(RETRY_MILLIS), it)));
+            }
+            ReadingWait::Fill(key, bytes) => {
+                self.readers.end_fill(bytes);
+                self.filled(now, key, is_done);
+                key
+            }
+            ReadingWait::Member { key, id, is_join } => {
+                let member = self.readers.get_mut(key).and_then(|reader| reader.member.as_mut());
+                let Some(member) = member.filter(|member| member.id == id) else { return };
+                member.is_proposing = false;
+                member.is_in |= is_done;
+                member.wants_join |= is_join && !is_done;
+                key
+            }
+        };
+        if let Some(reader) = self.readers.get_mut(key).filter(|_| !is_done) {
+            reader.retry_at = now.plus(RETRY_MILLIS);
+        }
+        self.readers.wake(key);
+    }
+
+    fn filled(&mut self, now: Millis, key: Key, is_done: bool) -> Option<()> {
+        let (reader, session) = (self.readers.get_mut(key)?, self.sessions.get_mut(key.slot)?);
+        reader.is_filling = false;
+        reader.member.iter_mut().filter(|_| !is_done).for_each(|member| member.queue_again());
+        let (store, state) = (self.durable.store()?, &mut reader.state);
+        let stored = store.position_of(session.client_id.as_str(), state.tag.text())?;
+        if stored.offset > state.position.offset {
+            (state.position, reader.saved) = (stored, (stored.offset, now));
+        }
+        // The state's own notice may come later, and the reader must not run ahead of its client.
+        session.durable.as_mut()?.has_more = true;
+        self.pump(now, key.slot);
+        Some(())
+    }
+
+    /// Wakes the readers whose time has come, and proposes lost reports again.
+    pub(in crate::engine) fn time_readers(&mut self, now: Millis) {
+        self.readers.wake_due(now);
+        while let Some((_, report)) = self.readers.lost.pop_front_if(|(at, _)| *at <= now) {
+            self.propose_report(report);
+        }
+    }
+}

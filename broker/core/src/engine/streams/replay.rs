@@ -1,0 +1,110 @@
+//! The turn of a reader that is in no group.
+
+use broker_policy::Action;
+
+use super::send::Sending;
+use super::{Next, Reader, TURN_WORK, Turn, read, work_of};
+use crate::durable_sessions::{Position, ReaderState};
+use crate::engine::Engine;
+use crate::streams::{Item, Read};
+use crate::topic::matches;
+
+/// The least time between two moves of a durable position that no queue carries, in milliseconds.
+const SAVE_MILLIS: u64 = 1_000;
+
+/// The same while no message matches. An old position would look overtaken after a broker's death.
+const IDLE_SAVE_MILLIS: u64 = 300_000;
+
+impl Engine {
+    pub(super) fn replay(&mut self, turn: &mut Turn<'_>, reader: &mut Reader) -> Next {
+        if !reader.may_propose(turn.now) || reader.is_filling {
+            return Next::Outcome;
+        }
+        let mut unconfirmed = reader.state.position;
+        let next = self.read_on(turn, reader, &mut unconfirmed);
+        if !turn.batch.is_empty() {
+            // Only the state moves it behind these messages.
+            let to = std::mem::replace(&mut reader.state.position, unconfirmed);
+            self.propose_fill(turn, reader, Some(to));
+            return Next::Outcome;
+        }
+        if self.sessions.get(turn.key.slot).is_some_and(|session| session.durable.is_some()) {
+            let (offset, save_at) =
+                (reader.state.position.offset, reader.saved.1.plus(SAVE_MILLIS));
+            reader.due_at = turn.now.plus(IDLE_SAVE_MILLIS);
+            if offset > reader.saved.0 && turn.now < save_at {
+                reader.due_at = save_at;
+            } else if offset > reader.saved.0 {
+                reader.saved = (offset, turn.now);
+                self.save_position(turn.key.slot, &reader.state);
+            }
+        }
+        next
+    }
+
+    /// `unconfirmed` becomes the position of the first message of the turn's batch.
+    fn read_on(
+        &mut self,
+        turn: &mut Turn<'_>,
+        reader: &mut Reader,
+        unconfirmed: &mut Position,
+    ) -> Next {
+        let state = &mut reader.state;
+        let may_replay = self.sessions.get(turn.key.slot).is_some_and(|session| {
+            session.authorizer.allows(Action::Replay, &state.selection.filter)
+        });
+        while turn.work < TURN_WORK {
+            turn.work += 1;
+            let offset = state.position.offset;
+            let page = match read(turn.store.streams(), &state.selection, offset, turn.now) {
+                Read::Page(page) => page,
+                Read::Loading => return Next::Change,
+                Read::Gone => return Next::Gone,
+                Read::End => {
+                    reader.has_begun = true;
+                    return Next::Message;
+                }
+                Read::Overtaken(first) => {
+                    if reader.has_begun {
+                        self.tell_overtaken(turn, state, first.saturating_sub(offset));
+                    }
+                    state.position.offset = first;
+                    continue;
+                }
+            };
+            reader.has_begun = true;
+            for item in page.iter() {
+                state.position.offset = item.offset;
+                if turn.work >= TURN_WORK {
+                    return Next::Turn;
+                }
+                turn.work += work_of(&item);
+                if !self.is_wanted(turn, state, &item) {
+                    continue;
+                }
+                if item.id <= state.past_id && !may_replay {
+                    return Next::Denied(Action::Replay);
+                }
+                if turn.batch.is_empty() {
+                    *unconfirmed = state.position;
+                }
+                if let Sending::Waits(next) = self.send_item(turn, state, &item, 0) {
+                    return next;
+                }
+            }
+            state.position.offset = page.end();
+        }
+        Next::Turn
+    }
+
+    fn is_wanted(&self, turn: &Turn<'_>, reader: &ReaderState, item: &Item<'_>) -> bool {
+        let is_own = || {
+            let session = self.sessions.get(turn.key.slot);
+            session.is_some_and(|session| session.client_id.as_str() == item.client_id())
+        };
+        item.id >= reader.position.least_id
+            && item.expires_at > turn.now
+            && matches(&reader.selection.filter, item.topic())
+            && !(reader.options.no_local && is_own())
+    }
+}

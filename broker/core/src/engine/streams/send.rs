@@ -1,0 +1,233 @@
+//! One message of a stream on its way to one client, by today's rights.
+
+use std::fmt::Write as _;
+
+use broker_config::stream_address::StreamAddress;
+use broker_policy::{Action, Authorizer};
+
+use super::{Next, Turn};
+use crate::codec::packet::Publish;
+use crate::codec::{PublishHeader, UserProperties};
+use crate::connection::ConnectionSlot;
+use crate::durable_sessions::ReaderState;
+use crate::engine::Engine;
+use crate::engine::config::size;
+use crate::engine::frames::mount_bytes;
+use crate::engine::outgoing::{Exit, Outgoing, Sent};
+use crate::engine::parts::{Outputs, Proposals};
+use crate::engine::trace::Lost;
+use crate::router::Message;
+use crate::session::{ReaderTag, SessionSlot, Since};
+use crate::streams::Item;
+use crate::types::{Millis, PacketId, QoS, SubscriptionId};
+
+/// The User Property with a message's identifier.
+const ID: &str = "stream-id";
+
+/// That with the number of messages that retention has removed before this one could be read.
+const MISSED: &str = "stream-missed";
+
+/// That which counts the deliveries of a group's message, from the second on.
+const TRY: &str = "stream-try";
+
+/// A reader fills a connection's output up to here, and leaves the rest to live messages.
+const OUTPUT_BYTES: usize = 128 * 1024;
+
+/// What one proposal puts into a durable queue. It is at most a quarter of the queue.
+const BATCH_MESSAGES: usize = 256;
+const BATCH_BYTES: usize = 128 * 1024;
+
+/// What became of a message.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Sending {
+    Sent(Option<PacketId>),
+    /// It is in the turn's batch.
+    Queued,
+    /// The client may not have it, or it is too large.
+    Refused,
+    Waits(Next),
+}
+
+fn may_have(rights: &Authorizer, topic: &str, is_past: bool) -> bool {
+    rights.allows(Action::Receive, topic) && (!is_past || rights.allows(Action::Replay, topic))
+}
+
+impl Engine {
+    pub(super) fn send_item(
+        &mut self,
+        turn: &mut Turn<'_>,
+        reader: &mut ReaderState,
+        item: &Item<'_>,
+        failures: u32,
+    ) -> Sending {
+        let (slot, qos) = (turn.key.slot, reader.options.qos);
+        if let Some(next) = self.obstacle(turn, qos, item.bytes()) {
+            return Sending::Waits(next);
+        }
+        let (Some(session), Some(mut publish)) = (self.sessions.get(slot), item.publish()) else {
+            return Sending::Refused;
+        };
+        let is_allowed = if may_have(&session.authorizer, publish.topic, item.id <= reader.past_id)
+        {
+            // A durable queue asks the source when it sends.
+            let mut deliveries = self.deliveries();
+            let ask = || deliveries.source_lets_receive(turn.now, turn.connection, publish.topic);
+            turn.is_queued.then_some(true).or_else(ask)
+        } else {
+            self.counters.dropped.receive_denied += 1;
+            Some(false)
+        };
+        let Some(is_allowed) = is_allowed else { return Sending::Waits(Next::Room) };
+        if !is_allowed {
+            self.outputs().tap(|tap| tap.lost(slot, &publish, Lost::Denied));
+            return Sending::Refused;
+        }
+        (publish.qos, publish.retain) = (qos, publish.retain && reader.options.retain_as_published);
+        let mut id = std::mem::take(&mut turn.id_text);
+        let (only_id, counts, pairs): ([_; 1], [_; 2], Vec<_>);
+        if qos != QoS::AtMostOnce || self.connections.version(turn.connection).is_v5() {
+            id.clear();
+            let _ = write!(id, "{}", item.id);
+            only_id = [(ID, id.as_str())];
+            let (theirs, missed) = (publish.properties.user_properties, reader.position.missed);
+            publish.properties.user_properties = UserProperties::from_pairs(&only_id);
+            if !theirs.is_empty() || missed > 0 || failures > 0 {
+                counts = [
+                    (missed > 0).then(|| (MISSED, missed.to_string())),
+                    (failures > 0).then(|| (TRY, (failures + 1).to_string())),
+                ];
+                // A consumer may have published what it read, with these properties.
+                let theirs = theirs.iter().filter(|(name, _)| ![ID, MISSED, TRY].contains(name));
+                let counts = counts.iter().flatten().map(|(name, count)| (*name, count.as_str()));
+                pairs = theirs.chain(only_id).chain(counts).collect();
+                publish.properties.user_properties = UserProperties::from_pairs(&pairs);
+            }
+        }
+        let sending = match turn.is_queued {
+            true => turn.add(item, &publish),
+            false => self.send_now(turn, reader, Outgoing::new(&publish, item.expires_at)),
+        };
+        turn.id_text = id;
+        if sending != Sending::Refused {
+            reader.position.missed = 0;
+            self.counters.stream_messages_sent += 1;
+        }
+        sending
+    }
+
+    /// What a message of so many bytes has to wait for.
+    fn obstacle(&mut self, turn: &Turn<'_>, qos: QoS, bytes: usize) -> Option<Next> {
+        let (slot, config) = (turn.key.slot, &self.config);
+        if turn.is_queued {
+            let messages_max = BATCH_MESSAGES.min(config.sessions.queued_messages_max as usize / 4);
+            let bytes_max = BATCH_BYTES.min(size(config.sessions.queued_bytes_max) / 4);
+            let is_full = turn.batch.len() >= messages_max || turn.batch_bytes + bytes > bytes_max;
+            return match turn.batch.is_empty() {
+                false => is_full.then_some(Next::Outcome),
+                true if self.sessions.has_durable(slot) => Some(Next::Room),
+                true => (!self.readers.may_fill()).then_some(Next::Log),
+            };
+        }
+        let connection = self.connections.at(turn.connection)?;
+        let (owed, window) = (connection.owed_bytes(), connection.send_window);
+        let has_room = owed <= OUTPUT_BYTES.min(config.mqtt.output_bytes_max as usize / 2)
+            && (qos == QoS::AtMostOnce
+                || self.sessions.get(slot)?.queue.is_empty()
+                    && self.deliveries().has_window(slot, window, bytes));
+        (!has_room).then_some(Next::Room)
+    }
+
+    fn send_now(
+        &mut self,
+        turn: &Turn<'_>,
+        reader: &ReaderState,
+        mut out: Outgoing<'_>,
+    ) -> Sending {
+        let (slot, ids) = (turn.key.slot, reader.id.as_slice());
+        let Publish { qos, retain, .. } = *out.publish;
+        out.share = reader.tag.wraps().then(|| reader.tag.to_share());
+        let packet_id = self.sessions.get_mut(slot).filter(|_| qos != QoS::AtMostOnce).map(|it| {
+            // What a member leaves unacknowledged is its group's again.
+            let is_kept = it.is_persistent() && reader.selection.group.is_none();
+            let delivery = is_kept.then(|| out.delivery(qos, retain, ids)).flatten();
+            it.in_flight.push(qos, delivery, Since::at(turn.now))
+        });
+        let header = PublishHeader { dup: false, qos, retain, packet_id };
+        self.frames.clear();
+        let sent = self.outputs().send_publish(turn.now, turn.connection, &mut out, header, ids);
+        if let Some(packet_id) = packet_id {
+            if sent == Sent::TooLarge {
+                self.deliveries().take_back(slot, packet_id);
+            }
+            self.deliveries().count_in_flight(slot);
+        }
+        if sent == Sent::Yes { Sending::Sent(packet_id) } else { Sending::Refused }
+    }
+}
+
+impl Turn<'_> {
+    fn add(&mut self, item: &Item<'_>, publish: &Publish<'_>) -> Sending {
+        let Ok(message) = Message::new(publish, item.expires_at) else { return Sending::Refused };
+        self.batch_bytes += message.bytes();
+        self.batch.push((item.offset, message));
+        Sending::Queued
+    }
+}
+
+impl Proposals<'_> {
+    /// Whether a message that the reader `text` has put into a durable queue is sent now. `None`: it is
+    /// not this session's any more, because the reader or the lease has ended.
+    pub(in crate::engine) fn reader_takes(
+        &mut self,
+        (slot, text): (SessionSlot, &str),
+        message: &Message,
+        packet_id: PacketId,
+        dup: bool,
+    ) -> Option<bool> {
+        let (rights, publish) = (&self.sessions.get(slot)?.authorizer, message.publish()?);
+        let Some((_, reader)) = self.readers.find(slot, text) else {
+            // A delivery that has begun is completed. [MQTT-3.10.4-3]
+            let has_begun = dup && StreamAddress::parse(text)?.ok()?.group.is_none();
+            return has_begun.then(|| {
+                rights.allows(Action::Subscribe, publish.topic)
+                    && may_have(rights, publish.topic, true)
+            });
+        };
+        let value = |of| Some(publish.properties.user_properties.iter().find(|it| it.0 == of)?.1);
+        let (id, state): (u64, _) = (value(ID)?.parse().ok()?, &reader.state);
+        if state.selection.group.is_some() {
+            let failures =
+                value(TRY).map_or(Some(0), |it| it.parse::<u32>().ok()?.checked_sub(1))?;
+            reader.member.as_mut()?.leaves_queue(id, failures, packet_id)?;
+        }
+        let may_read = rights.allows(Action::Subscribe, &state.selection.filter);
+        Some(may_read && may_have(rights, publish.topic, id <= state.past_id))
+    }
+}
+
+impl Outputs<'_> {
+    /// Sends a reader's message under the topic that it has asked for; `None` for other messages.
+    /// Rights and hooks have seen the real topic by now.
+    #[inline(never)]
+    pub(in crate::engine) fn send_tagged(
+        &mut self,
+        now: Millis,
+        slot: ConnectionSlot,
+        outgoing: &Outgoing<'_>,
+        header: PublishHeader,
+        ids: &[SubscriptionId],
+    ) -> Option<Sent> {
+        let (prefix, _) = ReaderTag::split(outgoing.share.as_deref()?)?;
+        let wrapped: String;
+        let mut publish = *outgoing.publish;
+        if !prefix.is_empty() {
+            let mount =
+                mount_bytes(self.config, self.connections.at(slot)?.listener, publish.topic)?;
+            wrapped = [&publish.topic[..mount], prefix, &publish.topic[mount..]].concat();
+            publish.topic = &wrapped;
+        }
+        let mut plain = Outgoing::new(&publish, outgoing.expires_at);
+        plain.exit = Exit::Released;
+        Some(self.send_publish(now, slot, &mut plain, header, ids))
+    }
+}

@@ -1,0 +1,199 @@
+//! Readers come, move and end with their sessions. Their clients and the log are told of trouble.
+
+use std::sync::Arc;
+
+use super::{Key, Next, Reader, Served, Turn};
+use crate::codec::ReasonCode;
+use crate::codec::packet::Unsubscribe;
+use crate::durable_sessions::ReaderState;
+use crate::engine::events::Event;
+use crate::engine::reason::Fault;
+use crate::engine::{Effect, Engine};
+use crate::hooks::Ruling;
+use crate::session::{SessionSlot, Subscription, SubscriptionState};
+use crate::types::Millis;
+
+/// Begins a reader that travels among a session's Subscriptions. Earlier versions read that format too,
+/// so it can't gain a field.
+const PACKED: char = '\0';
+
+const GONE: &str = "the stream or the group that this client reads was deleted";
+
+const STUCK: &str = "this member of a group took no message for a whole timeout: acknowledge \
+    each message";
+
+impl Engine {
+    /// Gives a session that has come here its readers, and takes them out of its `subscriptions`.
+    pub(in crate::engine) fn restore_readers(
+        &mut self,
+        slot: SessionSlot,
+        subscriptions: &mut Vec<SubscriptionState>,
+    ) {
+        let packed = subscriptions.extract_if(.., |it| it.filter.starts_with(PACKED));
+        let mut states: Vec<ReaderState> =
+            packed.filter_map(|it| serde_json::from_str(&it.filter[1..]).ok()).collect();
+        if let Some(session) = self.sessions.get(slot).filter(|session| session.durable.is_some())
+            && let Some(store) = self.durable.store()
+        {
+            states = store.readers_of(session.client_id.as_str());
+        }
+        states.into_iter().for_each(|state| self.add_reader(slot, Reader::new(state, true)));
+    }
+
+    /// Takes out the readers of a session in memory that has no connection, for its next engine.
+    pub(in crate::engine) fn pack_readers(&mut self, slot: SessionSlot) -> Vec<SubscriptionState> {
+        let pack = |state: &ReaderState| {
+            let filter = format!("{PACKED}{}", serde_json::to_string(state).ok()?).into();
+            Some(SubscriptionState { filter, options: state.options, id: state.id })
+        };
+        let packed = self.readers.of(slot).filter_map(pack).collect();
+        self.drop_readers(slot);
+        packed
+    }
+
+    /// The session leaves this engine.
+    pub(in crate::engine) fn drop_readers(&mut self, slot: SessionSlot) {
+        for key in self.readers.keys(slot) {
+            self.take_reader(key);
+        }
+    }
+
+    pub(super) fn add_reader(&mut self, slot: SessionSlot, reader: Reader) {
+        self.readers.insert(slot, reader);
+        self.counters.stream_readers = self.readers.len();
+    }
+
+    fn take_reader(&mut self, key: Key) -> Option<ReaderState> {
+        let reader = self.readers.remove(key)?;
+        self.counters.stream_readers = self.readers.len();
+        Some(reader.state)
+    }
+
+    /// The session's connection ends: members leave their groups, and durable positions are stored.
+    pub(in crate::engine) fn pause_readers(&mut self, now: Millis, slot: SessionSlot) {
+        let is_durable = self.sessions.get(slot).is_some_and(|session| session.durable.is_some());
+        let mut has_moved = false;
+        for key in self.readers.keys(slot) {
+            self.leave_group(now, key);
+            if is_durable
+                && let Some(state) = self.take_reader(key)
+                && state.selection.group.is_none()
+            {
+                self.save_position(slot, &state);
+                has_moved |= state.options.qos == crate::types::QoS::AtMostOnce;
+            }
+        }
+        if has_moved {
+            // The client's next Attach must not come first.
+            self.proposals().hand_over_batches();
+        }
+    }
+
+    fn leave_group(&mut self, now: Millis, key: Key) -> Option<()> {
+        self.readers.wake(key);
+        let reader = self.readers.get_mut(key)?;
+        let report = reader.member.take()?.report(now, &reader.state, true)?;
+        self.propose_report(Box::new(report));
+        Some(())
+    }
+
+    /// Takes a reader out of this engine, but not out of the state.
+    pub(super) fn retire_reader(&mut self, now: Millis, key: Key) -> Option<ReaderState> {
+        self.leave_group(now, key);
+        self.take_reader(key)
+    }
+
+    /// Ends the session's reader with this Topic Filter. False if there is none.
+    pub(in crate::engine) fn end_reader(
+        &mut self,
+        now: Millis,
+        slot: SessionSlot,
+        text: &str,
+    ) -> bool {
+        let key = self.readers.find(slot, text).map(|(key, _)| key);
+        let Some(state) = key.and_then(|key| self.retire_reader(now, key)) else { return false };
+        self.propose_close(slot, text);
+        self.emit_reader(now, Event::Unsubscribed, slot, &state);
+        true
+    }
+
+    /// Deals with the filters of an UNSUBSCRIBE that name readers.
+    pub(in crate::engine) fn unsubscribe_readers(
+        &mut self,
+        now: Millis,
+        slot: SessionSlot,
+        unsubscribe: &Unsubscribe<'_>,
+        rulings: &[Ruling],
+    ) -> Served {
+        let mut served = Served::new();
+        let filters =
+            unsubscribe.filters.iter().take(self.config.sessions.subscriptions_max as usize);
+        for (place, text) in filters.enumerate() {
+            let Some((_, reader)) = self.readers.find(slot, text) else { continue };
+            if !self.sessions.may_unsubscribe(slot, &reader.state.selection.filter) {
+                served.insert(place, ReasonCode::NotAuthorized);
+            } else if rulings.get(place).and_then(Ruling::refusal).is_none() {
+                self.end_reader(now, slot, text);
+                served.insert(place, ReasonCode::Success);
+            }
+        }
+        served
+    }
+
+    /// Ends a reader or its connection, if its turn has asked for that.
+    pub(super) fn stop_reader(&mut self, now: Millis, key: Key, next: Next) -> Option<()> {
+        if !matches!(next, Next::Denied(_) | Next::Gone | Next::Stuck) {
+            return None;
+        }
+        let state = self.readers.get_mut(key)?.state.clone();
+        let id = self.connections.at(self.sessions.get(key.slot)?.connection?)?.id;
+        if next != Next::Stuck {
+            self.end_reader(now, key.slot, state.tag.text());
+        }
+        if let Next::Denied(action) = next {
+            self.deliveries().tell_denied(key.slot, action, &state.selection.filter);
+        } else {
+            // MQTT has no other way to say that a Subscription has ended.
+            let why = if next == Next::Gone { GONE } else { STUCK };
+            self.tell_trouble(key.slot, state.tag.text(), why.into());
+            self.fail(now, id, Fault::Stream(why));
+        }
+        Some(())
+    }
+
+    pub(super) fn tell_overtaken(
+        &mut self,
+        turn: &Turn<'_>,
+        reader: &mut ReaderState,
+        missed: u64,
+    ) {
+        reader.position.missed += missed;
+        self.counters.stream_readers_overtaken += 1;
+        let what = format!("retention removed up to {missed} messages before they were read");
+        self.tell_trouble(turn.key.slot, reader.tag.text(), what);
+        self.deliveries().emit_overtaken(turn.now, turn.key.slot, &reader.selection, missed);
+    }
+
+    pub(super) fn tell_trouble(&mut self, slot: SessionSlot, filter: &str, what: String) {
+        let Some(client_id) = self.sessions.get(slot).map(|it| it.client_id.clone()) else {
+            return;
+        };
+        self.effects.push(Effect::ReaderTrouble {
+            client_id,
+            filter: filter.into(),
+            what: what.into(),
+        });
+    }
+
+    pub(super) fn emit_reader(
+        &mut self,
+        now: Millis,
+        event: Event,
+        slot: SessionSlot,
+        of: &ReaderState,
+    ) {
+        let subscription =
+            Subscription { filter: Arc::from(of.tag.text()), options: of.options, id: of.id };
+        self.emit_subscription(now, event, slot, &subscription);
+    }
+}

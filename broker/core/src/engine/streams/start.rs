@@ -1,0 +1,135 @@
+//! From the text of a filter to a reader with a position, or to the reason why there is none.
+
+use broker_config::stream_address::{AddressError, OFFSET_PROPERTY, Start, StreamAddress};
+use broker_policy::Action;
+
+use crate::codec::packet::{Subscribe, SubscribeFilter};
+use crate::codec::{PacketType, ReasonCode};
+use crate::durable_sessions::{Position, ReaderState, Selection};
+use crate::engine::Engine;
+use crate::engine::reason::Fault;
+use crate::session::{ReaderTag, SessionSlot, Subscription};
+use crate::streams::{StreamStats, StreamStore};
+use crate::topic::is_shared;
+use crate::types::{Millis, QoS};
+
+/// The longest Topic Filter of a reader. Each message in a durable queue is stored with it.
+const TEXT_BYTES_MAX: usize = 1_024;
+
+const NO_REPLAY: &str = "the past of a stream and its groups need the right Replay on this topic \
+    filter: ask for it, or read alone from @new";
+
+/// A reason code, and what to change.
+pub(super) type Refusal = (ReasonCode, String);
+
+/// A reader that a session may have.
+#[derive(Debug)]
+pub(super) struct Plan {
+    pub(super) state: ReaderState,
+    /// Whether the session has it already, so that its position stays.
+    pub(super) goes_on: bool,
+    /// Whether it continues an earlier reading, so that removed messages are a loss.
+    pub(super) has_begun: bool,
+}
+
+/// The filter inside the address of a stream, or all of a malformed address. `None` for an ordinary
+/// filter. Without streams, `$stream/` begins ordinary topics unless a start follows.
+pub(in crate::engine) fn inner_filter(text: &str, has_streams: bool) -> Option<&str> {
+    let address = StreamAddress::parse(text)?;
+    (has_streams || StreamAddress::has_start(text)).then(|| address.map_or(text, |it| it.filter))
+}
+
+fn invalid(why: impl ToString) -> Refusal {
+    (ReasonCode::TopicFilterInvalid, why.to_string())
+}
+
+fn parse<'a>(
+    now: Millis,
+    packet: &Subscribe<'_>,
+    text: &'a str,
+) -> Result<(StreamAddress<'a>, Start), AddressError> {
+    let address = StreamAddress::parse(text).ok_or(AddressError::Stream)??;
+    let start = match address.start {
+        Some(start) => start,
+        None => {
+            let offset = packet.user_properties.iter().find(|(name, _)| *name == OFFSET_PROPERTY);
+            offset.map_or(Ok(Start::New), |(_, value)| Start::of_offset(value))?
+        }
+    };
+    Ok((address, start.reached_at(now.0)?))
+}
+
+/// Whether a reader goes on behind a message that the stream has no more. A time only limits the past,
+/// but an identifier says that the reader wants all that followed.
+fn resumes_too_late(address: &StreamAddress<'_>, stats: &StreamStats) -> bool {
+    let is_time = address.prefix.rsplit('/').next().is_some_and(|level| level.contains('-'));
+    let oldest = stats.oldest_id.unwrap_or(stats.bounds.last_id + 1);
+    matches!(address.start, Some(Start::From(id)) if !is_time && (2..oldest).contains(&id))
+}
+
+fn position_at(streams: &StreamStore, name: &str, least_id: Option<u64>, end: u64) -> Position {
+    let offset = least_id.and_then(|id| streams.seek(name, id)).map_or(end, |it| it.min(end));
+    Position { offset, least_id: least_id.unwrap_or(0), missed: 0 }
+}
+
+impl Engine {
+    /// `inner` is the filter inside `text`, as the hooks have left it.
+    pub(super) fn plan_reader(
+        &mut self,
+        now: Millis,
+        slot: SessionSlot,
+        packet: &Subscribe<'_>,
+        text: &str,
+        inner: &SubscribeFilter<'_>,
+    ) -> Result<Plan, Refusal> {
+        let (address, start) = parse(now, packet, text).map_err(invalid)?;
+        if text.len() > TEXT_BYTES_MAX {
+            return Err(invalid(format!("a stream's filter has at most {TEXT_BYTES_MAX} bytes")));
+        } else if is_shared(inner.filter) {
+            return Err(invalid("put the group first, as in $share/GROUP/$stream/NAME/#"));
+        }
+        let checked = self.deliveries().check_subscription(slot, inner, packet.subscription_id);
+        let Subscription { filter, mut options, id } = checked.map_err(|code| {
+            (
+                code,
+                Fault::Code(code).text(PacketType::SubAck, &self.config).unwrap_or_default().into(),
+            )
+        })?;
+        let (name, is_member) = (address.stream, address.group.is_some());
+        let streams = self.durable.store().map(|store| store.streams());
+        let Some((streams, stats)) = streams.and_then(|it| Some((it, it.stats(name)?))) else {
+            let why = format!("there is no stream {name:?}: declare it, or correct the name");
+            return Err((ReasonCode::ImplementationSpecificError, why));
+        };
+        let mut position = position_at(streams, name, start.least_id(now.0), stats.bounds.end);
+        let has_begun = start == Start::New || !is_member && resumes_too_late(&address, &stats);
+        if has_begun && start != Start::New {
+            position.offset = 0;
+        }
+        let mut past_id = stats.bounds.last_id;
+        if is_member {
+            // A message of QoS 2 could go to no other member. [MQTT-4.8.2-5]
+            (options.qos, past_id) = (options.qos.min(QoS::AtLeastOnce), u64::MAX);
+        }
+        let (group, incarnation) = (address.group.map(Into::into), stats.bounds.incarnation);
+        let selection = Selection { stream: name.into(), incarnation, group, filter };
+        if let Some((_, earlier)) = self.readers.find(slot, text)
+            && earlier.state.selection == selection
+        {
+            let state = ReaderState { options, id, ..earlier.state.clone() };
+            return Ok(Plan { state, goes_on: true, has_begun: true });
+        }
+        let rights = self.sessions.get(slot).map(|session| &session.authorizer);
+        if (is_member || start != Start::New)
+            && !rights.is_some_and(|rights| rights.allows(Action::Replay, &selection.filter))
+        {
+            self.counters.subscriptions_denied += 1;
+            self.deliveries().tell_denied(slot, Action::Replay, &selection.filter);
+            return Err((ReasonCode::NotAuthorized, NO_REPLAY.into()));
+        }
+        let prefix = if address.wrap { format!("{}/", address.prefix) } else { String::new() };
+        let tag = ReaderTag::new(text, &prefix);
+        let state = ReaderState { tag, selection, options, id, past_id, position };
+        Ok(Plan { state, goes_on: false, has_begun })
+    }
+}

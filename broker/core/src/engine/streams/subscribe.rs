@@ -1,0 +1,217 @@
+//! A SUBSCRIBE that names streams. It stays at the front of its connection's input, and is handled
+//! again after each wait for the log:
+//!
+//! 1. This node catches up. Otherwise `@new` could lie in the past, and a new stream be unknown.
+//! 2. Hooks, sources and rights judge the inner filters. Groups and durable readers are stored.
+//! 3. The readers begin, and SUBACK leaves.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use broker_admin_api::ClientEventKind;
+
+use super::start::{Plan, Refusal, inner_filter};
+use super::{Reader, Readers, ReadingWait};
+use crate::cluster_state::Feature;
+use crate::codec::ReasonCode;
+use crate::codec::packet::{Subscribe, SubscribeFilter};
+use crate::connection::slot_of;
+use crate::durable_sessions::{GROUP_LIMITS, ReadingOperation, SessionRef};
+use crate::engine::Engine;
+use crate::engine::asked::unanswered;
+use crate::engine::durable::Verdict;
+use crate::engine::events::Event;
+use crate::engine::hooks::ruled_subscriptions;
+use crate::engine::reason::Fault;
+use crate::hooks::Ruling;
+use crate::session::SessionSlot;
+use crate::types::{ConnectionId, Millis};
+
+/// The readers of one session.
+const READERS_MAX: usize = 64;
+
+/// The reason codes of a packet's filters that name streams, by their places.
+pub(in crate::engine) type Served = BTreeMap<usize, ReasonCode>;
+
+/// How far such a SUBSCRIBE has come.
+#[derive(Debug, Default)]
+pub(super) struct Opening {
+    /// Operations without an outcome.
+    waits: usize,
+    /// Whether the cluster had streams after step 1.
+    has_streams: Option<bool>,
+    /// What step 2 has made of each filter.
+    plans: Option<BTreeMap<usize, Result<Plan, Refusal>>>,
+}
+
+impl Readers {
+    /// Whether a SUBSCRIBE of the connection waits for the log.
+    pub(in crate::engine) fn holds_packet(&self, id: ConnectionId) -> bool {
+        self.opening.get(&id).is_some_and(|opening| opening.waits > 0)
+    }
+
+    pub(in crate::engine) fn connection_ended(&mut self, id: ConnectionId) {
+        self.opening.remove(&id);
+    }
+}
+
+impl Engine {
+    /// Step 1. Gives the packet's filters without their prefixes, if it may name a stream.
+    ///
+    /// # Errors
+    /// [`unanswered`].
+    pub(in crate::engine) fn inner_filters<'a>(
+        &mut self,
+        id: ConnectionId,
+        slot: SessionSlot,
+        subscribe: &Subscribe<'a>,
+    ) -> Result<Option<Vec<SubscribeFilter<'a>>>, Fault> {
+        if !subscribe.filters.iter().any(|one| inner_filter(one.filter, true).is_some()) {
+            return Ok(None);
+        }
+        let store = self.durable.store().filter(|store| store.has_feature(Feature::Streams));
+        let has_streams = store.is_some_and(|store| !store.streams().is_empty());
+        if store.is_some() && !self.readers.opening.contains_key(&id) {
+            self.propose_opening(ReadingOperation::Look, id, 0);
+            return Err(unanswered());
+        }
+        self.readers.opening.entry(id).or_default().has_streams.get_or_insert(has_streams);
+        let inner = subscribe.filters.iter().map(|one| SubscribeFilter {
+            filter: self.inner_of(id, slot, one.filter).unwrap_or(one.filter),
+            ..one
+        });
+        Ok(Some(inner.collect()))
+    }
+
+    /// `None` for an ordinary filter. One that the session has from a time without streams stays so.
+    fn inner_of<'a>(&self, id: ConnectionId, slot: SessionSlot, text: &'a str) -> Option<&'a str> {
+        let inner = inner_filter(text, self.readers.opening.get(&id)?.has_streams?)?;
+        let own = self.config.own_filter(self.listeners().options_of_session(slot), text);
+        self.sessions
+            .get(slot)?
+            .subscription(own.as_deref().unwrap_or(text))
+            .is_none()
+            .then_some(inner)
+    }
+
+    /// Steps 2 and 3, for the packet as it was `sent` and with its `inner` filters.
+    ///
+    /// # Errors
+    /// [`unanswered`].
+    pub(in crate::engine) fn open_readers(
+        &mut self,
+        now: Millis,
+        (id, slot): (ConnectionId, SessionSlot),
+        [sent, inner]: [&Subscribe<'_>; 2],
+        rulings: &[Ruling],
+    ) -> Result<Served, Fault> {
+        let Some(opening) = self.readers.opening.get(&id) else { return Ok(Served::new()) };
+        if opening.plans.is_none() {
+            let filters = sent.filters.iter().zip(ruled_subscriptions(inner, rulings)).enumerate();
+            let count_max = self.config.sessions.subscriptions_max as usize;
+            let mut room = READERS_MAX.min(count_max).saturating_sub(self.readers.of(slot).count());
+            let mut plans = BTreeMap::new();
+            for (place, (whole, ruled)) in filters.take(count_max) {
+                // What a hook has refused goes the ordinary way.
+                let (Some(_), Ok(ruled)) = (self.inner_of(id, slot, whole.filter), ruled) else {
+                    continue;
+                };
+                let plan =
+                    self.plan_reader(now, slot, sent, whole.filter, &ruled).and_then(|plan| {
+                        let why =
+                            || format!("a session has at most {READERS_MAX} readers of streams");
+                        let left = room.checked_sub(usize::from(!plan.goes_on));
+                        room = left.ok_or_else(|| (ReasonCode::QuotaExceeded, why()))?;
+                        Ok(plan)
+                    });
+                plan.iter().for_each(|plan| self.propose_plan(id, slot, place, plan));
+                plans.insert(place, plan);
+            }
+            self.readers.opening.entry(id).or_default().plans = Some(plans);
+            if self.readers.holds_packet(id) {
+                return Err(unanswered());
+            }
+        }
+        let plans = self.readers.opening.remove(&id).and_then(|it| it.plans).unwrap_or_default();
+        if let Some((&place, Err((_, why)))) = plans.iter().find(|(_, plan)| plan.is_err()) {
+            // MQTT 3.1.1 has no Reason String.
+            let text = sent.filters.iter().nth(place).map_or("", |one| one.filter);
+            self.tell_trouble(slot, text, why.clone());
+            self.note(
+                now,
+                id,
+                ClientEventKind::Refused,
+                format!("a subscription was refused: {why}"),
+            );
+            self.connections.remark(slot_of(id), Some(sent.packet_id), why);
+        }
+        let codes = plans.into_iter().map(|(place, plan)| match plan {
+            Ok(plan) => (place, self.begin_reader(now, slot, plan)),
+            Err((code, _)) => (place, code),
+        });
+        Ok(codes.collect())
+    }
+
+    fn propose_plan(&mut self, id: ConnectionId, slot: SessionSlot, place: usize, plan: &Plan) {
+        let Plan { ref state, goes_on, .. } = *plan;
+        if state.selection.group.is_some() && !goes_on {
+            let (selection, start) = (state.selection.clone(), state.position);
+            self.propose_opening(ReadingOperation::Create { selection, start }, id, place);
+        }
+        if let Some((client_id, attachment)) = self.sessions.durable_key(slot) {
+            let session = SessionRef { client_id: &client_id, attachment };
+            let reader = Cow::Borrowed(state);
+            self.propose_opening(ReadingOperation::Open { session, reader, goes_on }, id, place);
+        }
+    }
+
+    fn propose_opening(&mut self, operation: ReadingOperation<'_>, id: ConnectionId, place: usize) {
+        self.readers.opening.entry(id).or_default().waits += 1;
+        self.propose_reading(operation, ReadingWait::Subscribe(id, place));
+    }
+
+    pub(super) fn opening_answered(
+        &mut self,
+        now: Millis,
+        id: ConnectionId,
+        place: usize,
+        is: Verdict,
+    ) {
+        if is != Verdict::Full && !self.goes_on(now, id, is) {
+            return;
+        }
+        let Some(opening) = self.readers.opening.get_mut(&id) else { return };
+        opening.waits -= 1;
+        if let Some(plans) = opening.plans.as_mut().filter(|_| is == Verdict::Full)
+            && let Some(Ok(plan)) =
+                plans.insert(place, Err((ReasonCode::QuotaExceeded, GROUP_LIMITS.into())))
+            && let Some(slot) = self.connections.get(id).and_then(|connection| connection.session)
+            && !self.end_reader(now, slot, plan.state.tag.text())
+        {
+            self.propose_close(slot, plan.state.tag.text());
+        }
+        if !self.readers.holds_packet(id) {
+            self.handle_held(now, id);
+        }
+    }
+
+    fn begin_reader(&mut self, now: Millis, slot: SessionSlot, plan: Plan) -> ReasonCode {
+        let Plan { state, goes_on, has_begun } = plan;
+        self.emit_reader(now, Event::Subscribed, slot, &state);
+        let code = ReasonCode::granted(state.options.qos);
+        match self.readers.find(slot, state.tag.text()) {
+            Some((_, reader)) if goes_on => {
+                (reader.state.options, reader.state.id) = (state.options, state.id);
+            }
+            // It has ended while the packet waited.
+            None if goes_on => return ReasonCode::UnspecifiedError,
+            earlier => {
+                if let Some((key, _)) = earlier {
+                    self.retire_reader(now, key);
+                }
+                self.add_reader(slot, Reader::new(state, has_begun));
+            }
+        }
+        code
+    }
+}

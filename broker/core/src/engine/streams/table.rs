@@ -1,0 +1,297 @@
+//! The readers of an engine, and what each waits for. Sessions and connections hold nothing of them.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::task::{Poll, Waker};
+
+use super::member::Member;
+use super::subscribe::Opening;
+use super::tail::Tail;
+use super::{Next, READER_WORK};
+use crate::durable_sessions::{LeaseEnd, ReaderState, Report};
+use crate::engine::timeout::TIMERS_PER_CALL_MAX;
+use crate::session::SessionSlot;
+use crate::streams::StreamStore;
+use crate::types::{ConnectionId, Millis, PacketId};
+
+/// Bytes on their way into durable queues. Further readers wait, and leave the log to publishers.
+const FILLING_BYTES_MAX: usize = 512 * 1024;
+
+/// Names a reader. The number is never used again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::engine) struct Key {
+    pub(super) slot: SessionSlot,
+    number: u64,
+}
+
+const fn keys_of(slot: SessionSlot) -> RangeInclusive<Key> {
+    Key { slot, number: 0 }..=Key { slot, number: u64::MAX }
+}
+
+#[derive(Debug)]
+pub(super) struct Reader {
+    pub(super) state: ReaderState,
+    pub(super) member: Option<Box<Member>>,
+    /// False until its first read. What retention has removed before that is no loss.
+    pub(super) has_begun: bool,
+    /// Whether messages are on their way into its durable queue.
+    pub(super) is_filling: bool,
+    /// It proposes nothing before this time.
+    pub(super) retry_at: Millis,
+    /// The offset that was last proposed for a durable session, and when.
+    pub(super) saved: (u64, Millis),
+    /// When it wants a turn at the latest. Each turn sets it anew.
+    pub(super) due_at: Millis,
+    timer_at: Millis,
+    waits_for: Next,
+}
+
+impl Reader {
+    pub(super) const fn new(state: ReaderState, has_begun: bool) -> Self {
+        Self {
+            saved: (state.position.offset, Millis(0)),
+            state,
+            member: None,
+            has_begun,
+            is_filling: false,
+            retry_at: Millis(0),
+            due_at: Millis::NEVER,
+            timer_at: Millis::NEVER,
+            waits_for: Next::Room,
+        }
+    }
+
+    fn tail(&self) -> (Arc<str>, u64) {
+        (Arc::clone(&self.state.selection.stream), self.state.selection.incarnation)
+    }
+}
+
+#[derive(Debug, Default)]
+pub(in crate::engine) struct Readers {
+    all: BTreeMap<Key, Box<Reader>>,
+    last_number: u64,
+    /// Who waits for a turn: those that catch up, and those that were at the end. The two alternate.
+    ready: [VecDeque<Key>; 2],
+    side: usize,
+    /// By the name and the incarnation of their stream.
+    tails: BTreeMap<(Arc<str>, u64), Tail>,
+    /// Who waits for any change, and who is still to be woken for the last one.
+    watching: BTreeSet<Key>,
+    stirred: BTreeSet<Key>,
+    /// The store's count of changes when those were stirred, and when the tails were.
+    seen: [u64; 2],
+    for_log: VecDeque<Key>,
+    filling_bytes: usize,
+    timers: BTreeSet<(Millis, Key)>,
+    /// SUBSCRIBEs that wait for the log.
+    pub(super) opening: BTreeMap<ConnectionId, Opening>,
+    /// Reports that are proposed again, and when. Members get no new leases meanwhile, which bounds them.
+    pub(super) lost: VecDeque<(Millis, Box<Report>)>,
+    waker: Option<Waker>,
+}
+
+impl Readers {
+    pub(in crate::engine) fn is_empty(&self) -> bool {
+        self.all.is_empty()
+    }
+
+    pub(super) fn len(&self) -> u64 {
+        self.all.len() as u64
+    }
+
+    pub(super) const fn next_number(&mut self) -> u64 {
+        self.last_number += 1;
+        self.last_number
+    }
+
+    /// Adds a reader. It begins when its session is pumped.
+    pub(super) fn insert(&mut self, slot: SessionSlot, reader: Reader) {
+        let key = Key { slot, number: self.next_number() };
+        self.all.insert(key, Box::new(reader));
+    }
+
+    pub(super) fn remove(&mut self, key: Key) -> Option<Box<Reader>> {
+        self.wake(key);
+        let reader = self.all.remove(&key)?;
+        self.timers.remove(&(reader.timer_at, key));
+        self.watching.remove(&key);
+        Some(reader)
+    }
+
+    pub(super) fn get_mut(&mut self, key: Key) -> Option<&mut Reader> {
+        self.all.get_mut(&key).map(|reader| &mut **reader)
+    }
+
+    pub(super) fn keys(&self, slot: SessionSlot) -> Vec<Key> {
+        self.all.range(keys_of(slot)).map(|(key, _)| *key).collect()
+    }
+
+    pub(in crate::engine) fn of(
+        &self,
+        slot: SessionSlot,
+    ) -> impl Iterator<Item = &ReaderState> + Clone {
+        self.all.range(keys_of(slot)).map(|(_, reader)| &reader.state)
+    }
+
+    pub(super) fn find(&mut self, slot: SessionSlot, text: &str) -> Option<(Key, &mut Reader)> {
+        let mut own = self.all.range_mut(keys_of(slot)).map(|(key, reader)| (*key, &mut **reader));
+        own.find(|(_, reader)| reader.state.tag.text() == text)
+    }
+
+    /// Puts a reader in line for a turn, and brings its position up to date.
+    pub(super) fn wake(&mut self, key: Key) {
+        let Some(reader) = self.all.get_mut(&key) else { return };
+        let waited_for = std::mem::replace(&mut reader.waits_for, Next::Turn);
+        if waited_for == Next::Message
+            && let Some(tail) = self.tails.get_mut(&reader.tail())
+        {
+            tail.leave(key, &mut reader.state);
+        }
+        if waited_for != Next::Turn {
+            let is_live = waited_for == Next::Message || reader.member.is_some();
+            self.ready[usize::from(is_live)].push_back(key);
+            self.waker.take().into_iter().for_each(Waker::wake);
+        }
+    }
+
+    /// The session's client may take more.
+    #[inline]
+    pub(in crate::engine) fn room_at(&mut self, slot: SessionSlot) {
+        if !self.all.is_empty() {
+            self.wake_if(slot, |reader| reader.waits_for == Next::Room);
+        }
+    }
+
+    /// A delivery is over. If it was a group's, its lease ends in this way.
+    #[inline]
+    pub(in crate::engine) fn delivered(&mut self, slot: SessionSlot, id: PacketId, end: LeaseEnd) {
+        if !self.all.is_empty() {
+            self.wake_if(slot, |it| it.member.as_mut().is_some_and(|it| it.delivered(id, end)));
+        }
+    }
+
+    /// The session has other rights. A member is offered again what it has passed on.
+    pub(in crate::engine) fn rights_changed(&mut self, slot: SessionSlot) {
+        self.wake_if(slot, |reader| {
+            reader.member.iter_mut().for_each(|member| member.wants_join = true);
+            true
+        });
+    }
+
+    #[inline(never)]
+    fn wake_if(&mut self, slot: SessionSlot, mut is_meant: impl FnMut(&mut Reader) -> bool) {
+        let own = self.all.range_mut(keys_of(slot));
+        let meant: Vec<Key> = own.filter_map(|(key, it)| is_meant(it).then_some(*key)).collect();
+        meant.into_iter().for_each(|key| self.wake(key));
+    }
+
+    pub(super) fn poll(&mut self, streams: &StreamStore, waker: &Waker) -> Poll<()> {
+        let has_changed = |seen| streams.poll_changed(seen, waker).is_ready();
+        if self.ready.iter().any(|line| !line.is_empty())
+            || !self.for_log.is_empty() && self.may_fill()
+            || !self.stirred.is_empty()
+            || self.tails.values().any(|tail| tail.is_due)
+            || !self.watching.is_empty() && has_changed(self.seen[0])
+            || !self.tails.is_empty() && has_changed(self.seen[1])
+        {
+            return Poll::Ready(());
+        }
+        self.waker = Some(waker.clone());
+        Poll::Pending
+    }
+
+    /// Wakes those whom the changes of the streams concern, for about so much work. Returns the work done.
+    pub(super) fn stir(&mut self, streams: &StreamStore, now: Millis, work_max: usize) -> usize {
+        let changes = streams.changes();
+        if self.stirred.is_empty() && std::mem::replace(&mut self.seen[0], changes) != changes {
+            self.stirred = std::mem::take(&mut self.watching);
+        }
+        let stirred = std::iter::from_fn(|| self.stirred.pop_first());
+        let mut woken: Vec<Key> = stirred.take(work_max / READER_WORK).collect();
+        let mut work = woken.len();
+        if std::mem::replace(&mut self.seen[1], changes) != changes {
+            self.tails.retain(|_, tail| !tail.is_empty());
+            self.tails.values_mut().for_each(|tail| tail.is_due = true);
+        }
+        let share = work_max / self.tails.len().max(1) + READER_WORK;
+        for tail in self.tails.values_mut().filter(|tail| tail.is_due) {
+            work += tail.follow(streams, now, share, &mut |tail, key| {
+                if let Some(reader) = self.all.get_mut(&key) {
+                    tail.leave(key, &mut reader.state);
+                }
+                woken.push(key);
+            });
+        }
+        woken.into_iter().for_each(|key| self.wake(key));
+        work
+    }
+
+    pub(super) fn next_ready(&mut self) -> Option<Key> {
+        if self.may_fill()
+            && let Some(key) = self.for_log.pop_front()
+        {
+            // It has waited longest. One that was woken meanwhile has its place in a line.
+            let reader = self.all.get_mut(&key).filter(|reader| reader.waits_for == Next::Log);
+            reader.into_iter().for_each(|reader| reader.waits_for = Next::Turn);
+            return Some(key);
+        }
+        self.side ^= 1;
+        self.ready[self.side].pop_front().or_else(|| self.ready[self.side ^ 1].pop_front())
+    }
+
+    /// Takes a reader out until [`Self::end_turn`], if it waits for a turn.
+    pub(super) fn begin_turn(&mut self, key: Key) -> Option<Box<Reader>> {
+        self.all.get_mut(&key).filter(|it| it.waits_for == Next::Turn)?.due_at = Millis::NEVER;
+        self.all.remove(&key)
+    }
+
+    pub(super) fn end_turn(&mut self, key: Key, mut reader: Box<Reader>, next: Next) {
+        reader.waits_for = next;
+        match next {
+            Next::Turn => self.ready[0].push_back(key),
+            Next::Log => self.for_log.push_back(key),
+            Next::Message => {
+                let tail = self.tails.entry(reader.tail());
+                tail.or_insert_with(|| Tail::new(&reader.state)).enter(key, &reader.state);
+            }
+            _ => {}
+        }
+        if next == Next::Change || reader.member.is_some() && next != Next::Log {
+            self.watching.insert(key);
+        }
+        if reader.due_at < reader.timer_at {
+            self.timers.remove(&(reader.timer_at, key));
+            self.timers.insert((reader.due_at, key));
+            reader.timer_at = reader.due_at;
+        }
+        self.all.insert(key, reader);
+    }
+
+    pub(super) const fn may_fill(&self) -> bool {
+        self.filling_bytes < FILLING_BYTES_MAX
+    }
+
+    pub(super) const fn begin_fill(&mut self, bytes: usize) {
+        self.filling_bytes += bytes;
+    }
+
+    pub(super) fn end_fill(&mut self, bytes: usize) {
+        self.filling_bytes -= bytes;
+        self.waker.take().into_iter().for_each(Waker::wake);
+    }
+
+    pub(in crate::engine) fn next_timeout(&self) -> Option<Millis> {
+        let timer = self.timers.first().map(|(at, _)| *at);
+        timer.into_iter().chain(self.lost.front().map(|(at, _)| *at)).min()
+    }
+
+    pub(super) fn wake_due(&mut self, now: Millis) {
+        for _ in 0..TIMERS_PER_CALL_MAX {
+            let Some(&(_, key)) = self.timers.first().filter(|(at, _)| *at <= now) else { return };
+            self.timers.pop_first();
+            self.get_mut(key).into_iter().for_each(|reader| reader.timer_at = Millis::NEVER);
+            self.wake(key);
+        }
+    }
+}

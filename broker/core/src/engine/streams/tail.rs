@@ -1,0 +1,114 @@
+//! The readers at the end of one stream. The tail looks at each new message once for all of them, and
+//! wakes only those whose filter matches.
+
+use std::collections::BTreeSet;
+
+use super::{Key, READER_WORK, read, work_of};
+use crate::durable_sessions::{ReaderState, Selection};
+use crate::streams::{Read, StreamStore};
+use crate::topic::FilterTrie;
+use crate::types::Millis;
+
+/// Readers, by the offset at which they came.
+type Crowd = BTreeSet<(u64, Key)>;
+
+/// Those that have not seen this message.
+fn before(crowd: &Crowd, offset: u64) -> impl Iterator<Item = Key> {
+    crowd.iter().take_while(move |(at, _)| *at <= offset).map(|(_, key)| *key)
+}
+
+#[derive(Debug)]
+pub(super) struct Tail {
+    /// That of any reader: only its stream counts.
+    selection: Selection,
+    /// No reader here wants a message before this one.
+    offset: u64,
+    all: Crowd,
+    by_filter: FilterTrie<Crowd>,
+    /// Whether the stream may have more.
+    pub(super) is_due: bool,
+}
+
+impl Tail {
+    pub(super) fn new(reader: &ReaderState) -> Self {
+        let (selection, by_filter) = (reader.selection.clone(), FilterTrie::new());
+        Self { selection, offset: 0, all: Crowd::new(), by_filter, is_due: false }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.all.is_empty()
+    }
+
+    pub(super) fn enter(&mut self, key: Key, reader: &ReaderState) {
+        let offset = reader.position.offset;
+        if self.is_empty() || offset < self.offset {
+            self.offset = offset;
+        }
+        self.all.insert((offset, key));
+        self.by_filter
+            .get_or_insert_with(&reader.selection.filter, Crowd::new)
+            .insert((offset, key));
+    }
+
+    /// Takes a reader out if it is here, and moves it behind what the tail has looked at.
+    pub(super) fn leave(&mut self, key: Key, reader: &mut ReaderState) {
+        let (entry, filter) = ((reader.position.offset, key), &reader.selection.filter);
+        if self.all.remove(&entry) {
+            for crowd in self.by_filter.get_mut(filter) {
+                crowd.remove(&entry);
+            }
+            self.by_filter.remove(filter, Crowd::is_empty);
+            reader.position.offset = reader.position.offset.max(self.offset);
+        }
+    }
+
+    /// Looks at new messages, and returns the work done. `wake` must have its reader leave.
+    pub(super) fn follow(
+        &mut self,
+        streams: &StreamStore,
+        now: Millis,
+        work_max: usize,
+        wake: &mut impl FnMut(&mut Self, Key),
+    ) -> usize {
+        let (mut work, count_max) = (0, work_max.div_ceil(READER_WORK));
+        // False if the work has run out, perhaps before all were woken.
+        let mut wake_all = |tail: &mut Self, keys: Vec<Key>, work: &mut usize| {
+            let are_all = keys.len() < count_max;
+            *work += keys.len() * READER_WORK;
+            keys.into_iter().for_each(|key| wake(tail, key));
+            are_all
+        };
+        while work < work_max && self.is_due {
+            work += 1;
+            let first = match read(streams, &self.selection, self.offset, now) {
+                Read::Page(page) if !self.is_empty() => {
+                    for item in page.iter() {
+                        self.offset = item.offset;
+                        let mut keys = Vec::new();
+                        self.by_filter.for_each_match(item.topic(), |crowd| {
+                            keys.extend(before(crowd, item.offset).take(count_max - keys.len()));
+                        });
+                        if work >= work_max || !wake_all(self, keys, &mut work) {
+                            return work;
+                        }
+                        work += work_of(&item);
+                    }
+                    self.offset = page.end();
+                    continue;
+                }
+                Read::Overtaken(first) if !self.is_empty() => first,
+                Read::Gone if !self.is_empty() => u64::MAX,
+                _ => {
+                    self.is_due = false;
+                    continue;
+                }
+            };
+            // They find out by themselves what has happened.
+            let keys = before(&self.all, first.saturating_sub(1)).take(count_max).collect();
+            if wake_all(self, keys, &mut work) {
+                self.offset = first;
+            }
+        }
+        work
+    }
+}

@@ -1,0 +1,193 @@
+//! Groups as work queues.
+
+use super::*;
+use crate::codec::ReasonCode;
+use crate::durable_sessions::{GroupStatus, ReadingOperation};
+use crate::engine::SessionsOutcome;
+use crate::streams::{GroupSpec, GroupStart};
+use crate::types::NodeId;
+
+pub(super) const GROUP: &str = "$share/g/$stream/s/#";
+
+/// The group `g` has three tries of ten seconds.
+fn declared(spec: StreamSpec) -> Rig {
+    let (name, start) = ("g".into(), GroupStart::First);
+    let groups = vec![GroupSpec { name, start, ack_timeout_millis: 10_000, tries_max: 3 }];
+    broker_with(EngineConfig::default(), StreamSpec { groups, ..spec })
+}
+
+pub(super) fn status(rig: &Rig) -> GroupStatus {
+    rig.store().stream_groups("s").remove(0)
+}
+
+#[test]
+fn a_group_keeps_its_backlog_without_members_and_shares_what_comes() {
+    let mut rig = declared(spec());
+    rig.append("t/a", 0..700);
+    assert_eq!((status(&rig).lag, status(&rig).oldest_offset), (700, Some(0)));
+    let clean = rig.reader(connect("a"), GROUP, ExactlyOnce);
+    assert_eq!(status(&rig).in_flight, 64);
+    rig.reload_state();
+    assert_eq!(rig.consume(clean), Vec::from_iter(0..700));
+    let mut other = rig.second_broker();
+    let durable = other.reader(returning("b"), GROUP, AtLeastOnce);
+    rig.append("t/a", 0..4);
+    assert_eq!([other.consume(durable), rig.consume(clean)], [[0, 2], [1, 3]]);
+    let idle =
+        GroupStatus { name: "g".into(), is_declared: true, members: 2, ..Default::default() };
+    assert_eq!(status(&rig), idle);
+}
+
+#[test]
+fn what_a_member_leaves_unacknowledged_goes_to_another_and_not_to_it_again() {
+    for (mut rig, session) in [
+        (broker(), connect("a")),
+        (broker(), returning("a")),
+        (broker().with_sessions_in_memory(), returning("a")),
+    ] {
+        let first = rig.reader(session, GROUP, AtLeastOnce);
+        rig.append("t/a", 0..3);
+        let got = rig.take(first);
+        rig.finish(first, &got[1..2]);
+        rig.answers.sessions = false;
+        rig.lose(first);
+        rig.answer_held(&SessionsOutcome::Unavailable);
+        rig.answers.sessions = true;
+        rig.wait(1_000);
+        let second = rig.reader(connect("b"), GROUP, AtLeastOnce);
+        assert_eq!(rig.consume(second), [0, 2]);
+        let back = rig.reader(session, GROUP, AtLeastOnce);
+        assert_eq!(rig.consume(back), NOTHING);
+        assert_eq!((status(&rig).redelivered, status(&rig).lag), (2, 0));
+    }
+}
+
+#[test]
+fn the_death_of_a_broker_costs_its_members_messages_no_try() {
+    let mut rig = broker();
+    let mut other = rig.second_broker();
+    let doomed = other.reader(connect("a"), GROUP, AtLeastOnce);
+    other.append("t/a", 0..3);
+    assert_eq!((other.take(doomed).len(), rig.store().processes()), (3, vec![(NodeId(2), 1)]));
+    let heir = rig.reader(connect("b"), GROUP, AtLeastOnce);
+    rig.commit(&Operation::NodeGone { node: NodeId(2), start: 1 });
+    let got = rig.take(heir);
+    assert_eq!((numbers(&got), got[0].property("stream-try")), (vec![0, 1, 2], None));
+    other.settle();
+    assert_eq!(status(&rig).members, 2, "a broker that lives after all joins again");
+}
+
+#[test]
+fn a_silent_member_loses_its_messages_and_then_its_connection() {
+    for session in [connect("a"), returning("a")] {
+        let mut rig = declared(spec());
+        let silent = rig.reader(with_window(session, 2), GROUP, AtLeastOnce);
+        rig.append("t/a", 0..2);
+        let healthy = rig.reader(connect("b"), GROUP, AtLeastOnce);
+        rig.wait(9_999);
+        assert_eq!(rig.consume(healthy), NOTHING);
+        rig.wait(1);
+        assert_eq!((rig.consume(healthy), rig.is_closed(silent)), (vec![0, 1], false));
+        rig.append("t/a", 2..6);
+        assert_eq!(rig.consume(healthy), [3, 4, 5]);
+        rig.wait(10_000);
+        assert_eq!((rig.consume(healthy), rig.is_closed(silent)), (vec![2], true));
+    }
+}
+
+#[test]
+fn a_slow_member_has_the_whole_timeout_for_each_message() {
+    let mut rig = declared(spec());
+    rig.append("t/a", 0..5);
+    let slow = rig.reader(connect("a"), GROUP, AtLeastOnce);
+    for one in rig.take(slow) {
+        rig.wait(9_000);
+        rig.finish(slow, &[one]);
+    }
+    assert_eq!((status(&rig).redelivered, status(&rig).lag), (0, 0));
+}
+
+#[test]
+fn a_message_that_crashes_its_members_is_given_up_without_its_neighbours() {
+    for session in [connect("a"), returning("a")] {
+        let mut rig = declared(spec());
+        rig.append("t/a", 0..6);
+        let (mut done, mut crashes) = (Vec::new(), Vec::new());
+        let mut member = rig.reader(session, GROUP, AtLeastOnce);
+        while let got @ [_, ..] = &rig.take(member)[..] {
+            if let Some(poison) = got.iter().find(|one| one.number == 2) {
+                crashes.push(poison.property("stream-try"));
+                rig.lose(member);
+                member = rig.reader(session, GROUP, AtLeastOnce);
+            } else {
+                rig.finish(member, got);
+                done.extend(numbers(got));
+            }
+        }
+        assert_eq!((done, crashes), (vec![0, 1, 3, 4, 5], vec![None, Some(2), Some(3)]));
+        assert_eq!((status(&rig).given_up, status(&rig).lag), (1, 0));
+        let events = rig.stream_events();
+        assert_eq!((events.len(), events[0]["stream_id"].as_u64()), (1, Some(1_000_000_002)));
+    }
+}
+
+#[test]
+fn a_puback_with_an_error_asks_for_another_try() {
+    let mut rig = declared(spec());
+    let member = rig.reader(connect("a"), GROUP, AtLeastOnce);
+    rig.append("t/a", 0..1);
+    for _ in 0..3 {
+        let packet_id = rig.take(member)[0].packet_id;
+        rig.send(member, &Packet::PubAck(ack_with(packet_id, ReasonCode::UnspecifiedError)));
+    }
+    assert_eq!((rig.take(member).len(), status(&rig).given_up), (0, 1));
+}
+
+#[test]
+fn a_narrow_filter_takes_nothing_from_another_one() {
+    let mut rig = declared(spec());
+    let narrow = rig.reader(connect("a"), "$share/g/$stream/s/t/a", AtMostOnce);
+    rig.append("t/b", 0..1);
+    rig.append("t/a", 1..2);
+    let late = rig.reader(connect("b"), "$share/g/$stream/s/t/b", AtLeastOnce);
+    assert_eq!([rig.consume(narrow), rig.consume(late)], [[1], [0]]);
+    assert_eq!(status(&rig).lag, 0);
+}
+
+#[test]
+fn a_rewound_group_runs_again_and_a_deleted_one_sends_its_members_away() {
+    let mut rig = broker();
+    rig.append("t/a", 0..2);
+    let member = rig.reader(with_window(connect("a"), 1), GROUP, AtLeastOnce);
+    rig.append("t/a", 2..4);
+    rig.commit(&Operation::Reading(ReadingOperation::Rewind {
+        stream: "s",
+        group: "g",
+        offset: 1,
+    }));
+    assert_eq!(rig.consume(member), [2, 1, 2, 3]);
+    rig.commit(&Operation::Reading(ReadingOperation::DeleteGroup { stream: "s", group: "g" }));
+    assert!(rig.is_closed(member) && rig.store().stream_groups("s").is_empty());
+}
+
+#[test]
+fn a_group_counts_what_retention_took_from_it() {
+    let mut rig = declared(StreamSpec { bytes_max: 4_096, ..spec() });
+    rig.append("t/a", 0..500);
+    let missed = status(&rig).missed;
+    let member = rig.reader(connect("a"), GROUP, AtLeastOnce);
+    let first = rig.take(member).remove(0);
+    assert_eq!((first.number.into(), first.property("stream-missed")), (missed, Some(missed)));
+    assert_eq!((status(&rig).missed, status(&rig).lag), (missed, 500 - missed));
+}
+
+#[test]
+fn members_make_a_limited_number_of_groups() {
+    let mut rig = broker();
+    for number in 0..64 {
+        rig.reader(connect("a"), &format!("$share/{number}/$stream/s/#"), AtLeastOnce);
+    }
+    let late = rig.reader(returning("b"), GROUP, AtLeastOnce);
+    assert_eq!(rig.received(late)[1..], ["SUBACK #1 0x97"]);
+    assert_eq!((rig.store().stream_groups("s").len(), rig.store().readers_of("b").len()), (64, 0));
+}
