@@ -24,8 +24,6 @@ use super::https::{self, ANSWER_WITHIN, Https};
 use super::role::Role;
 use crate::error_chain::chain;
 
-/// The size of an upload's parts. S3 demands at least 5 MiB, and some stores equal sizes.
-const PART_BYTES: usize = 5 << 20;
 /// The most pages of a listing, each of up to 1,000 names.
 const PAGES_MAX: usize = 1000;
 const SIGNED_FOR: Duration = Duration::from_mins(15);
@@ -161,7 +159,7 @@ impl Bucket {
     async fn upload(&self, key: &str, id: &str, pieces: Pieces) -> Result<(), Failure> {
         let (mut pieces, mut pending, mut etags) = (pieces.fuse(), BytesMut::new(), Vec::new());
         for number in 1..u16::MAX {
-            while pending.len() < PART_BYTES
+            while pending.len() < part_bytes(number)
                 && let Some(piece) = pieces.try_next().await?
             {
                 pending.extend_from_slice(&piece);
@@ -169,7 +167,7 @@ impl Bucket {
             if pending.is_empty() {
                 break;
             }
-            let part = pending.split_to(pending.len().min(PART_BYTES)).freeze();
+            let part = pending.split_to(pending.len().min(part_bytes(number))).freeze();
             let credentials = self.credentials().await?;
             let action = self.signer.upload_part(Some(&credentials), key, number, id);
             let response = self.send(call("s3:PutObject", &action), part).await?;
@@ -274,9 +272,21 @@ fn aws_region(endpoint: &str) -> Option<&str> {
     region.contains('-').then_some(region)
 }
 
+/// The size of an upload's part. S3 demands at least 5 MiB, and takes 10,000 parts. Some stores
+/// demand equal sizes, so they grow only after 20 GiB.
+const fn part_bytes(number: u16) -> usize {
+    if number <= 4_096 { 5 << 20 } else { 42 << 20 }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_largest_backup_fits_the_parts_of_one_upload() {
+        let bytes: u64 = (1..=10_000).map(|number| part_bytes(number) as u64).sum();
+        assert!(bytes > broker_backup::STATE_BYTES_MAX + (1 << 30));
+    }
 
     #[test]
     fn data_goes_with_its_checksum() {
