@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail};
+use broker_backup::STATE_BYTES_MAX;
 use clap::ValueEnum;
 use operator_api::admit::Admission;
 use operator_api::{MqttCluster, measure};
@@ -37,6 +38,9 @@ pub struct PlanArgs {
     /// How long those devices stay offline, as 30m or 8h.
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = crate::args::seconds)]
     outage: u64,
+    /// A stream keeps all messages for this long, as 24h.
+    #[arg(long, value_name = "DURATION", value_parser = crate::args::seconds)]
+    stream: Option<u64>,
     /// Subscribers that receive each message.
     #[arg(long, value_name = "COUNT", default_value_t = 1)]
     subscribers: u32,
@@ -142,6 +146,7 @@ impl PlanArgs {
             qos: self.qos,
             offline: self.offline,
             outage_seconds: self.outage,
+            stream_seconds: self.stream,
             subscribers: self.subscribers,
             filters: self.filters,
             wills: self.wills,
@@ -201,7 +206,7 @@ fn describe(plan: &Plan, source: &Source) -> Result<String> {
         writeln!(text, "  {:<13}{name}", size(bytes))?;
     }
     writeln!(text, "\nAssumptions")?;
-    for line in assumptions(plan) {
+    for line in assumptions(plan).into_iter().chain(stream(plan)) {
         writeln!(text, "  {line}")?;
     }
     writeln!(
@@ -216,6 +221,23 @@ fn describe(plan: &Plan, source: &Source) -> Result<String> {
         )?;
     }
     Ok(text)
+}
+
+fn stream(plan: &Plan) -> Vec<String> {
+    let Some((seconds, bytes)) = plan.fleet.stream_seconds.zip(plan.stream_bytes) else {
+        return Vec::new();
+    };
+    let (age, size) = (jiff::SignedDuration::from_secs(seconds.cast_signed()), Bytes(bytes));
+    let mut lines = vec![format!(
+        "A stream keeps all messages for {age:#} (--stream). Give it retention.bytes: {size}."
+    )];
+    if bytes > STATE_BYTES_MAX {
+        lines.push(format!(
+            "That is too large for a backup, which holds {}.",
+            Bytes(STATE_BYTES_MAX)
+        ));
+    }
+    lines
 }
 
 fn assumptions(plan: &Plan) -> [String; 5] {

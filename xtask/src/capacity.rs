@@ -17,6 +17,7 @@ const FLEET: Fleet = Fleet {
     qos: 1,
     offline: 0.0,
     outage_seconds: 3600,
+    stream_seconds: None,
     subscribers: 1,
     filters: 1,
     wills: true,
@@ -57,7 +58,8 @@ fn table(figures: &Figures) -> anyhow::Result<String> {
     };
     let size = |bytes: u64| format!("{:.1} GiB", bytes as f64 / GIB);
     row("connections", &|plan| format!("{:.2} million", plan.expected.connections as f64 / 1e6));
-    for (at, (name, _)) in plans[0].memory.parts().into_iter().enumerate() {
+    let parts = plans[0].memory.parts().into_iter().enumerate();
+    for (at, (name, _)) in parts.filter(|(_, (_, bytes))| *bytes > 0) {
         row(name, &|plan| size(plan.memory.parts()[at].1));
     }
     row("**memory in use**", &|plan| size(plan.expected.memory_bytes));

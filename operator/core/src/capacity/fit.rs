@@ -37,6 +37,11 @@ pub(super) fn disk_needed(bytes_max: u64, messages_max: u64, state: u64) -> u64 
     queues.saturating_add(state.saturating_mul(STATE_COPIES)).saturating_add(LOG_BYTES)
 }
 
+/// What streams of so many bytes add to a volume. They share the segment files of the queues.
+pub(crate) const fn stream_disk(bytes: u64) -> u64 {
+    bytes.saturating_mul(QUEUE_COPIES)
+}
+
 /// How long a broker may take to load the state that fits its memory limit: a minute for each 2 GiB.
 pub(crate) fn start_minutes(limit: Option<u64>) -> i32 {
     limit.unwrap_or(0).div_ceil(2 * GIB).clamp(5, 60) as i32

@@ -7,6 +7,8 @@ use super::plan::{BROKERS_MAX, BROKERS_MIN};
 
 /// Topic, header and properties of a message.
 const ENVELOPE_BYTES: u64 = 64;
+/// What a stream adds to a packet: its identifier, and the names of its client and user.
+const STAMP_BYTES: u64 = 100;
 /// The largest packet that brokers pass to each other. Source: `broker_config`.
 const PACKET_BYTES_MAX: u64 = 7 * MIB;
 /// The API's limit of `sessions.queuedMessagesMax`.
@@ -28,6 +30,8 @@ pub struct Fleet {
     pub offline: f64,
     /// How long they stay offline.
     pub outage_seconds: u64,
+    /// How long a stream keeps all messages; `None` without a stream.
+    pub stream_seconds: Option<u64>,
     /// Subscribers of each message.
     pub subscribers: u32,
     /// Topic filters of each device that no other device has.
@@ -92,6 +96,11 @@ impl Fleet {
             ("qos", "0, 1 or 2", self.qos <= 2),
             ("offline", "from 0% to 100%", (0.0..=1.0).contains(&self.offline)),
             ("outage", "from 1s to 8760h", (1..=8760 * 3600).contains(&self.outage_seconds)),
+            (
+                "stream",
+                "from 1s to 87600h",
+                self.stream_seconds.is_none_or(|age| (1..=87_600 * 3600).contains(&age)),
+            ),
             ("subscribers", "at least 1", self.subscribers > 0),
             ("filters", "from 1 to 1000", (1..=1000).contains(&self.filters)),
             (
@@ -130,6 +139,17 @@ impl Fleet {
     /// Deliveries a second.
     pub(super) fn deliveries(&self) -> f64 {
         self.devices as f64 * self.deliveries_per_device()
+    }
+
+    /// Published messages a second.
+    pub(super) fn messages(&self) -> f64 {
+        self.devices as f64 * self.rate
+    }
+
+    /// The bytes of the stream on every broker.
+    pub(super) fn stream_bytes(&self) -> u64 {
+        let kept = self.messages() * self.stream_seconds.unwrap_or(0) as f64;
+        (kept.ceil() as u64).saturating_mul(self.packet_bytes() + STAMP_BYTES)
     }
 
     pub(super) const fn packet_bytes(&self) -> u64 {

@@ -9,6 +9,8 @@ use super::fleet::Fleet;
 
 /// The most workers of a broker. Source: `broker_cluster::threads`.
 const WORKERS_MAX: f64 = 32.0;
+/// An estimate: a chunk of 256 KiB has an entry of 256 bytes in a stream's index.
+const STREAM_BYTES_PER_INDEX_BYTE: u64 = 1024;
 
 /// Bytes of the leader's memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -28,6 +30,8 @@ pub struct Memory {
     pub wills: u64,
     /// The index of queued messages, and their cache.
     pub queues: u64,
+    /// The index of the stream, and the rest of the cache.
+    pub stream: u64,
 }
 
 impl Memory {
@@ -51,6 +55,7 @@ impl Memory {
         let cached = waiting.saturating_mul(fleet.packet_bytes()).min(DURABLE_CACHE_BYTES);
         // An entry is so small that the noise of a measurement can hide it.
         let entry = MESSAGE_MEMORY_BYTES.max(queues.message_memory_bytes.into());
+        let stream = fleet.stream_bytes();
         Self {
             process: sum([traffic.memory_bytes, times(workers, devices.worker_bytes), buffered]),
             own_clients,
@@ -59,12 +64,13 @@ impl Memory {
             claims,
             wills: sum(spread(device.will, fleet.wills.into())),
             queues: sum([cached, waiting.saturating_mul(entry)]),
+            stream: stream / STREAM_BYTES_PER_INDEX_BYTE + stream.min(DURABLE_CACHE_BYTES - cached),
         }
     }
 
     /// Each part, with its name for people.
     #[must_use]
-    pub const fn parts(&self) -> [(&'static str, u64); 7] {
+    pub const fn parts(&self) -> [(&'static str, u64); 8] {
         [
             ("process and workers", self.process),
             ("its own clients, with sessions and filters", self.own_clients),
@@ -73,6 +79,7 @@ impl Memory {
             ("claims of all clients", self.claims),
             ("wills", self.wills),
             ("queued messages", self.queues),
+            ("the stream", self.stream),
         ]
     }
 

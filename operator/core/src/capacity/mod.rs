@@ -18,7 +18,7 @@ mod plan_test;
 pub use amount::Bytes;
 pub use figures::{Figures, FiguresError, Source};
 pub use fit::{QUEUES_FIT, queue_warning, queues_fit, queues_fit_in};
-pub(crate) use fit::{memory_limit, start_minutes};
+pub(crate) use fit::{memory_limit, start_minutes, stream_disk};
 pub use fleet::{Fleet, FleetError};
 pub use fullness::fullness;
 pub use memory::Memory;

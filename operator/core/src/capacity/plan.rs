@@ -6,7 +6,7 @@ use serde::Serialize;
 use super::USABLE_PERCENT;
 use super::amount::{Bytes, GIB, MIB, round_up};
 use super::figures::{Curve, Figures};
-use super::fit::{MESSAGE_MEMORY_BYTES, default_budget, disk_needed};
+use super::fit::{MESSAGE_MEMORY_BYTES, default_budget, disk_needed, stream_disk};
 use super::fleet::{Fleet, FleetError};
 use super::memory::Memory;
 use crate::cluster::names::REPLICAS_MAX;
@@ -60,6 +60,8 @@ pub struct Plan {
     pub queued_messages_total_max: u64,
     /// The value for `sessions.durable_bytes_max`.
     pub durable_bytes_max: u64,
+    /// The value for the stream's `retention.bytes`; `None` without a stream.
+    pub stream_bytes: Option<u64>,
 }
 
 /// Resources of one broker.
@@ -130,7 +132,7 @@ struct Model<'a> {
 
 impl Model<'_> {
     fn smallest(&self) -> Result<Plan, Bottleneck> {
-        if let Some(most) = self.log_rate_max().filter(|most| self.fleet.deliveries() > *most) {
+        if let Some(most) = self.exceeded_log_rate() {
             return Err(Bottleneck::Leader(most as u64));
         }
         if let Some(brokers) = self.fleet.brokers {
@@ -174,7 +176,10 @@ impl Model<'_> {
         let memory_bytes = round_up(limit, if limit > (4 * GIB) as f64 { GIB } else { 512 * MIB });
         let retained = Retained::default().within(Some(default_budget(memory_bytes))).bytes_max;
         let state = more(self.session_disk_bytes(), 1).saturating_add(retained);
-        let curve = self.durable().map_or(self.live(), |at| &self.figures.traffic.durable[at]);
+        let stream_bytes = fleet.stream_seconds.map(|_| more(fleet.stream_bytes(), MIB).max(MIB));
+        let disk = disk_needed(bytes_max, messages_max, state)
+            .saturating_add(stream_bytes.map_or(0, stream_disk));
+        let curve = self.logged().map_or(self.live(), |(at, _)| &self.figures.traffic.durable[at]);
         Plan {
             clusters: 1,
             bottleneck: None,
@@ -184,7 +189,7 @@ impl Model<'_> {
                 connections: more(expected.connections, 1),
                 millicores: more(expected.millicores.max(1), 100),
                 memory_bytes,
-                disk_bytes: round_up(disk_needed(bytes_max, messages_max, state) as f64, GIB),
+                disk_bytes: round_up(disk as f64, GIB),
             },
             expected,
             memory,
@@ -194,6 +199,7 @@ impl Model<'_> {
             queued_messages: queued,
             queued_messages_total_max: messages_max,
             durable_bytes_max: bytes_max,
+            stream_bytes,
         }
     }
 
@@ -210,7 +216,10 @@ impl Model<'_> {
             connections,
             millicores: (cores * 1e3).round() as u64,
             memory_bytes: memory.total(),
-            disk_bytes: waiting.saturating_mul(stored).saturating_add(self.session_disk_bytes()),
+            disk_bytes: waiting
+                .saturating_mul(stored)
+                .saturating_add(self.session_disk_bytes())
+                .saturating_add(fleet.stream_bytes()),
         };
         (size, memory)
     }
@@ -230,7 +239,7 @@ impl Model<'_> {
         };
         let live = |rate| at(self.live(), traffic.live_byte_nanos, rate);
         let (rate, share) = (fleet.deliveries(), BROKERS_MIN as f64 / serving as f64);
-        let log = self.durable().map_or(0.0, |index| {
+        let log = self.logged().map_or(0.0, |(index, rate)| {
             (at(&traffic.durable[index], traffic.durable_byte_nanos, rate) - live(rate)).max(0.0)
         });
         // A ping is a read and a write, like a message of QoS 0.
@@ -239,11 +248,13 @@ impl Model<'_> {
     }
 
     /// The durable messages a second that fill one core, less headroom: one thread runs the log.
-    fn log_rate_max(&self) -> Option<f64> {
+    /// It is `None` if the fleet stays below that.
+    fn exceeded_log_rate(&self) -> Option<f64> {
+        let (index, rate) = self.logged()?;
         let traffic = &self.figures.traffic;
-        let micros = traffic.log_micros[self.durable()?]
-            + self.further_bytes() * traffic.durable_byte_nanos / 1e3;
-        Some(1e6 / self.fleet.with_headroom(micros))
+        let micros =
+            traffic.log_micros[index] + self.further_bytes() * traffic.durable_byte_nanos / 1e3;
+        Some(1e6 / self.fleet.with_headroom(micros)).filter(|most| rate > *most)
     }
 
     /// The payload's bytes beyond those that were measured.
@@ -253,6 +264,12 @@ impl Model<'_> {
 
     fn live(&self) -> &Curve {
         &self.figures.traffic.live[usize::from(self.fleet.qos)]
+    }
+
+    /// The index of the log's figures, and its messages a second. A stream logs QoS 0 too.
+    fn logged(&self) -> Option<(usize, f64)> {
+        let of_stream = self.fleet.stream_seconds.map(|_| (0, self.fleet.messages()));
+        self.durable().map(|index| (index, self.fleet.deliveries())).or(of_stream)
     }
 
     /// The index of the figures for durable sessions; `None` at QoS 0.

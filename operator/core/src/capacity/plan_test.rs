@@ -18,6 +18,7 @@ const FLEET: Fleet = Fleet {
     qos: 1,
     offline: 0.1,
     outage_seconds: 3600,
+    stream_seconds: None,
     subscribers: 1,
     filters: 1,
     wills: false,
@@ -174,6 +175,20 @@ fn impossible_figures_are_refused() {
         *figures.pointer_mut(path).unwrap() = value;
         assert!(Figures::parse(&figures.to_string()).is_err(), "{path}");
     }
+}
+
+#[test]
+fn a_stream_takes_twice_its_retention_of_disk_and_puts_qos_0_into_the_log() {
+    let live = Fleet { qos: 0, ..FLEET };
+    let kept = Fleet { stream_seconds: Some(86_400), ..live };
+    let [without, with] = [live, kept].map(|fleet| planned(fleet).unwrap());
+    let bytes: u64 = 6_000 * 86_400 * 600;
+    assert_eq!(with.expected.disk_bytes - without.expected.disk_bytes, bytes);
+    assert_eq!(with.stream_bytes, Some((bytes * 3 / 2).next_multiple_of(MIB)));
+    assert!(with.per_broker.disk_bytes > 3 * bytes && with.memory.stream > 0);
+    assert_eq!(with.steady_millicores - without.steady_millicores, 380);
+    let busy = |fleet| planned(Fleet { rate: 2.0, ..fleet }).unwrap().bottleneck;
+    assert_eq!([live, kept].map(busy), [None, Some(Bottleneck::Leader(66_666))]);
 }
 
 prop_compose! {
