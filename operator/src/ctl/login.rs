@@ -118,7 +118,7 @@ fn listener(listeners: &[Listener], has_certificate: bool) -> Result<&Listener> 
             && (has_certificate || listener.client_certificates() != ClientCertificates::Required)
     });
     suitable.min_by_key(|listener| !listener.protocol.is_tls()).context(
-        "no mqtts or mqtt listener takes this user's credentials, and the plugin does not speak WebSocket",
+        "no mqtts or mqtt listener takes this user's credentials, and the plugin does not speak WebSocket or HTTP",
     )
 }
 

@@ -1,4 +1,4 @@
-//! A listener of a cluster: where MQTT clients connect. Pure.
+//! A listener of a cluster: where clients connect. Pure.
 
 use std::collections::BTreeMap;
 
@@ -20,13 +20,23 @@ pub enum Protocol {
     Ws,
     /// MQTT over WebSocket over TLS.
     Wss,
+    /// `POST /topics/TOPIC` and `GET /retained/TOPIC`, unencrypted.
+    Http,
+    /// The same over TLS.
+    Https,
 }
 
 impl Protocol {
     /// Whether the connection is encrypted.
     #[must_use]
     pub fn is_tls(self) -> bool {
-        matches!(self, Self::Mqtts | Self::Wss)
+        matches!(self, Self::Mqtts | Self::Wss | Self::Https)
+    }
+
+    /// Whether it takes HTTP requests in place of MQTT.
+    #[must_use]
+    pub fn is_http(self) -> bool {
+        matches!(self, Self::Http | Self::Https)
     }
 
     /// The scheme of a URI for it, such as `mqtts`.
@@ -37,6 +47,8 @@ impl Protocol {
             Self::Mqtts => "mqtts",
             Self::Ws => "ws",
             Self::Wss => "wss",
+            Self::Http => "http",
+            Self::Https => "https",
         }
     }
 }
@@ -124,18 +136,18 @@ pub struct ListenerLimits {
     pub connections_per_second: u32,
 }
 
-/// Where MQTT clients connect.
+/// Where clients connect.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[schemars(extend("x-kubernetes-validations" = [
-    {"rule": "!has(self.protocol) || self.protocol in ['mqtts', 'wss'] || \
+    {"rule": "!has(self.protocol) || self.protocol in ['mqtts', 'wss', 'https'] || \
          (has(self.acknowledgePlaintext) && self.acknowledgePlaintext)",
-     "message": "this listener is not encrypted: use protocol mqtts or wss, or set acknowledgePlaintext: true"},
-    {"rule": "!has(self.protocol) || self.protocol in ['mqtts', 'wss'] || !has(self.authentication) || \
+     "message": "this listener is not encrypted: use protocol mqtts, wss or https, or set acknowledgePlaintext: true"},
+    {"rule": "!has(self.protocol) || self.protocol in ['mqtts', 'wss', 'https'] || !has(self.authentication) || \
          !('x509' in self.authentication)",
-     "message": "x509 needs an encrypted listener: use protocol mqtts or wss, or leave x509 out"},
-    {"rule": "!has(self.protocol) || self.protocol in ['mqtts', 'wss'] || !has(self.clientCertificates) || \
+     "message": "x509 needs an encrypted listener: use protocol mqtts, wss or https, or leave x509 out"},
+    {"rule": "!has(self.protocol) || self.protocol in ['mqtts', 'wss', 'https'] || !has(self.clientCertificates) || \
          self.clientCertificates == 'none'",
-     "message": "clientCertificates needs an encrypted listener: use protocol mqtts or wss, or leave it out"},
+     "message": "clientCertificates needs an encrypted listener: use protocol mqtts, wss or https, or leave it out"},
     {"rule": "!has(self.authentication) || !('x509' in self.authentication) || \
          !has(self.clientCertificates) || self.clientCertificates != 'none'",
      "message": "x509 needs client certificates: set clientCertificates to optional or required, or leave \
@@ -152,7 +164,8 @@ pub struct Listener {
     /// The name, at most 15 characters; the Service is called `<cluster>-<name>`.
     #[schemars(schema_with = "bounded::<15>")]
     pub name: String,
-    /// What is spoken: MQTT, or MQTT in WebSocket messages (ws, wss), on any path.
+    /// What is spoken: MQTT, MQTT in WebSocket messages on any path (ws, wss), or HTTP requests that
+    /// publish (http, https).
     #[serde(default)]
     pub protocol: Protocol,
     /// The port of the brokers and of the Service.

@@ -208,6 +208,8 @@ fn raw_listener(listener: &api::Listener, placement: &Placement) -> RawListener 
             api::Protocol::Mqtts => broker_config::Protocol::Mqtts,
             api::Protocol::Ws => broker_config::Protocol::Ws,
             api::Protocol::Wss => broker_config::Protocol::Wss,
+            api::Protocol::Http => broker_config::Protocol::Http,
+            api::Protocol::Https => broker_config::Protocol::Https,
         },
         address: placement.listener_address,
         more_addresses: Vec::new(),
@@ -216,7 +218,7 @@ fn raw_listener(listener: &api::Listener, placement: &Placement) -> RawListener 
         proxy_protocol: false,
         proxy_tls: false,
         http_dir: None,
-        http_publish: false,
+        http_publish: listener.protocol.is_http(),
         authentication: listener
             .authentication_methods()
             .iter()

@@ -8,6 +8,9 @@ use crate::rollout::History;
 pub(crate) const REMOVE_CAP: &str =
     "remove brokerConfig.cluster.feature_level_max or rollout.holdFeatureLevel";
 
+/// Brokers take messages by HTTP from this feature level on.
+const HTTP_LEVEL: u32 = 8;
+
 impl ValidatedCluster {
     /// The brokers don't raise the feature level above this.
     pub(crate) fn level_cap(&self) -> Option<u32> {
@@ -38,7 +41,27 @@ impl ValidatedCluster {
         let checks = self.hold_back_revocation_checks(history);
         let certificates = self.hold_back_certificates(history);
         let console = self.hold_back_console(history);
-        self.hold_back_level_4(history).or(enrolment).or(certificates).or(checks).or(console)
+        let level_4 = self.hold_back_level_4(history);
+        let http = self.hold_back_http(history);
+        level_4.or(enrolment).or(certificates).or(checks).or(console).or(http)
+    }
+
+    /// The listeners stay if no broker could start without them.
+    fn hold_back_http(&mut self, history: &History) -> Option<Problem> {
+        self.listeners.iter().find(|listener| listener.protocol.is_http())?;
+        let problem = self.too_old(history, HTTP_LEVEL, &["a listener with http or https"])?;
+        let mut rest = self.clone();
+        rest.listeners.retain(|listener| !listener.protocol.is_http());
+        // A source that names no listener is asked by all, so it goes with its last one.
+        rest.authentication.retain_mut(|source| {
+            let is_for_all = source.listeners.is_empty();
+            source.listeners.retain(|name| rest.listeners.iter().any(|kept| kept.name == *name));
+            is_for_all || !source.listeners.is_empty()
+        });
+        if configuration::effective(&rest).is_some() {
+            *self = rest;
+        }
+        Some(problem)
     }
 
     fn hold_back_level_4(&mut self, history: &History) -> Option<Problem> {

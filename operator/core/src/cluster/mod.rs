@@ -13,6 +13,8 @@ mod enrolment;
 mod findings;
 mod held_back;
 pub mod hindrance;
+#[cfg(test)]
+mod http_test;
 pub mod names;
 mod overlay;
 pub mod passing;

@@ -175,15 +175,15 @@ pub fn stored_password(data: &SecretData) -> Option<(PasswordHash, Option<ScramC
 }
 
 /// The listener that clients of a way of authentication are sent to: the first one that takes it, by
-/// preference an encrypted one.
+/// preference one for MQTT, and then an encrypted one.
 #[must_use]
 pub fn client_listener(
     cluster: &ValidatedCluster,
     method: AuthenticationMethod,
 ) -> Option<&Listener> {
-    let suits =
-        || cluster.listeners.iter().filter(|l| l.authentication_methods().contains(&method));
-    suits().find(|listener| listener.protocol.is_tls()).or_else(|| suits().next())
+    let suitable =
+        cluster.listeners.iter().filter(|l| l.authentication_methods().contains(&method));
+    suitable.min_by_key(|listener| (listener.protocol.is_http(), !listener.protocol.is_tls()))
 }
 
 /// Where clients of a way of authentication connect inside Kubernetes; empty where no listener takes it.

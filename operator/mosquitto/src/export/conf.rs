@@ -28,7 +28,11 @@ pub(super) fn write(
     options: &ExportOptions<'_>,
     out: &mut Exported,
 ) -> Result<(), Error> {
-    let cluster = manifests.validated()?;
+    let mut cluster = manifests.validated()?;
+    for own in cluster.listeners.extract_if(.., |own| own.protocol.is_http()) {
+        let why = "Mosquitto takes no messages by HTTP, so these listeners are left out";
+        out.report.about(Gap, why, own.name);
+    }
     let prefix = options.prefix.trim_end_matches('/');
     let mut text = format!(
         "persistence true\npersistence_location {prefix}/\ncheck_retain_source false\nallow_anonymous {}\n",

@@ -64,7 +64,7 @@ pub fn export(manifests: &Manifests, options: &ExportOptions<'_>) -> Result<Expo
     for object in
         manifests.integrations.iter().filter(|object| object.cluster() == manifests.name())
     {
-        let text = "These objects and their queues are not exported. Write a connection section for each bridge";
+        let text = "These objects and their messages are not exported. Write a connection section for each bridge";
         out.report.about(Gap, text, format!("{} {}", object.kind(), object.name()));
     }
     let refused =

@@ -37,3 +37,20 @@ fn known_passwords_are_hashed_and_lost_restrictions_are_named() {
     let bound = back.client("bound").unwrap();
     assert!(bound.disabled && bound.password.as_ref().unwrap().verify(b"hunter2"));
 }
+
+#[test]
+fn a_listener_for_http_does_not_become_one_for_mqtt() {
+    let spec = json!({"version": "0.2.0", "listeners": [
+        {"name": "web", "port": 8444, "protocol": "https"}, {"name": "tls", "port": 8883}]});
+    let manifests = Manifests {
+        cluster: MqttCluster::new("m", from_value(spec).unwrap()),
+        users: Vec::new(),
+        acls: Vec::new(),
+        integrations: Vec::new(),
+        secrets: Default::default(),
+    };
+    let out = export(&manifests, &ExportOptions::default()).unwrap();
+    assert_says(&out.report, Gap, &["no messages by HTTP", "`web`"]);
+    let conf = std::str::from_utf8(&out.files["mosquitto.conf"]).unwrap();
+    assert!(conf.contains("listener 8883") && !conf.contains("8444"), "{conf}");
+}

@@ -5,8 +5,10 @@ use std::fmt::Write as _;
 use broker_policy::{Action, Policy};
 use operator_api::MqttUser;
 use operator_api::acl::{Effect, RuleAction};
+use operator_api::cluster::{AuthenticationMethod, Listener};
 use operator_core::cluster::{ClusterNames, ValidatedCluster};
 use operator_core::policy::CompiledPolicy;
+use url::Url;
 
 use super::super::address::ClientAddress;
 use super::super::store::Store;
@@ -46,8 +48,8 @@ impl Summary<'_> {
                 .filter_map(|broker| broker.ports.listeners.get(&listener.name))
                 .map(|port| self.client_address.with_port(*port))
                 .collect();
-            let is_mqtt = at < self.cluster.listeners.len();
-            let scheme = if is_mqtt { listener.protocol.scheme() } else { "https" };
+            let is_listener = at < self.cluster.listeners.len();
+            let scheme = if is_listener { listener.protocol.scheme() } else { "https" };
             self.row(&mut text, &format!("{} ({scheme})", listener.name), &addresses.join("  "));
         }
         if let Some(link) = &self.console {
@@ -105,23 +107,48 @@ impl Summary<'_> {
     fn lines(&self) -> Vec<String> {
         let records = self.compiled.records.records().map(|record| (**record).clone());
         let Ok(policy) = Policy::from_records(records) else { return Vec::new() };
-        let Some(pair) = self.pair(&policy) else { return Vec::new() };
+        let of_mqtt = self.listener(false).map(|listener| self.mqtt_lines(&policy, listener));
+        of_mqtt.into_iter().flatten().chain(self.http_line(&policy)).collect()
+    }
+
+    fn mqtt_lines(&self, policy: &Policy, listener: &Listener) -> Vec<String> {
+        let Some(pair) = self.pair(policy) else { return Vec::new() };
         let mut lines = Vec::new();
-        let host = self.client_address.host();
-        let is_tls = self.cluster.listeners.iter().any(|listener| listener.protocol.is_tls());
+        let (host, is_tls) = (self.client_address.host(), listener.protocol.is_tls());
         let ca = if is_tls { format!(" --cafile {}", quoted(&self.ca())) } else { String::new() };
         if let Some((subscriber, filter)) = pair.subscription {
-            let (port, login, filter) = (self.port(1), self.login(subscriber), quoted(&filter));
+            let (port, login, filter) =
+                (self.port(listener, 1), self.login(subscriber, " -P "), quoted(&filter));
             lines.push(format!(
                 "mosquitto_sub -V mqttv5 -h {host} -p {port}{ca} {login} -t {filter} -v"
             ));
         }
         let (publisher, topic) = pair.publication;
-        let (port, login, topic) = (self.port(0), self.login(publisher), quoted(&topic));
+        let (port, login, topic) =
+            (self.port(listener, 0), self.login(publisher, " -P "), quoted(&topic));
         lines.push(format!(
             "mosquitto_pub -V mqttv5 -h {host} -p {port}{ca} {login} -q 1 -t {topic} -m hello"
         ));
         lines
+    }
+
+    /// A request has no client identifier, so its user must not be bound to one.
+    fn http_line(&self, policy: &Policy) -> Option<String> {
+        let listener = self.listener(true)?;
+        let (user, topic) = self.publications(policy).into_iter().find(|(user, _)| {
+            let method = match user.spec.authentication.x509 {
+                Some(_) => AuthenticationMethod::X509,
+                None => AuthenticationMethod::Password,
+            };
+            client_id(user).is_none() && listener.authentication_methods().contains(&method)
+        })?;
+        let (scheme, port) = (listener.protocol.scheme(), self.port(listener, 0));
+        let address = self.client_address.with_port(port);
+        let mut url = Url::parse(&format!("{scheme}://{address}/topics?qos=1")).ok()?;
+        url.path_segments_mut().ok()?.extend(topic.split('/'));
+        let ca = listener.protocol.is_tls().then(|| format!(" --cacert {}", quoted(&self.ca())));
+        let (ca, login) = (ca.unwrap_or_default(), self.login(user, ":"));
+        Some(format!("curl{ca} {login} -d hello {}", quoted(url.as_str())))
     }
 
     /// Somebody who publishes, and somebody, rather else, who is given it.
@@ -143,19 +170,20 @@ impl Summary<'_> {
         }
     }
 
-    /// The port of the first encrypted listener on one of the brokers.
-    fn port(&self, broker: usize) -> u16 {
-        let listeners = &self.cluster.listeners;
-        let listener = listeners.iter().find(|l| l.protocol.is_tls()).or(listeners.first());
-        let broker = self.brokers.get(broker).or(self.brokers.first());
-        broker
-            .zip(listener)
-            .and_then(|(broker, listener)| broker.ports.listeners.get(&listener.name))
-            .copied()
-            .unwrap_or_default()
+    /// The first listener for HTTP or for MQTT, by preference an encrypted one.
+    fn listener(&self, is_http: bool) -> Option<&Listener> {
+        let all = self.cluster.listeners.iter().filter(|one| one.protocol.is_http() == is_http);
+        all.min_by_key(|one| !one.protocol.is_tls())
     }
 
-    fn login(&self, user: &MqttUser) -> String {
+    /// A listener's port on one of the brokers.
+    fn port(&self, listener: &Listener, broker: usize) -> u16 {
+        let broker = self.brokers.get(broker).or(self.brokers.first());
+        broker.and_then(|broker| broker.ports.listeners.get(&listener.name)).copied().unwrap_or(0)
+    }
+
+    /// The options of curl and of Mosquitto's clients differ in what stands `between` name and password.
+    fn login(&self, user: &MqttUser, between: &str) -> String {
         let folder = self.folder(&user.secret_name());
         let client_id =
             client_id(user).map(|id| format!(" -i {}", quoted(&id))).unwrap_or_default();
@@ -168,12 +196,12 @@ impl Summary<'_> {
                 format!("--cert {} --key {}{client_id}", quoted(&crt), quoted(&key))
             }
             None if has_hash_only(user) => {
-                format!("-u {} -P \"$PASSWORD\"{client_id}", quoted(&user.username()))
+                format!("-u {}{between}\"$PASSWORD\"{client_id}", quoted(&user.username()))
             }
             None => {
                 let password = format!("{folder}/password");
                 let username = quoted(&user.username());
-                format!("-u {username} -P \"$(cat {})\"{client_id}", quoted(&password))
+                format!("-u {username}{between}\"$(cat {})\"{client_id}", quoted(&password))
             }
         }
     }

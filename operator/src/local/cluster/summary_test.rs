@@ -152,3 +152,19 @@ fn suspended_users_are_not_proposed_and_many_are_counted() {
     assert!(!text.contains("mosquitto_pub"), "{text}");
     assert!(text.contains("and 13 more users"), "{text}");
 }
+
+#[test]
+fn a_listener_for_http_gets_a_line_for_curl_and_none_for_mosquitto() {
+    let users = vec![user("pump", json!({"password": {}}), json!({"username": "é?"}))];
+    let mut scene = Scene::new(users, vec![acl("pump", "pump", rules(PUBLISH))]);
+    scene.cluster.listeners[0].protocol = operator_api::cluster::Protocol::Https;
+    let text = scene.text();
+    for part in [
+        "tls (https)",
+        "curl --cacert '",
+        "-u 'é?':\"$(cat ",
+        ":8883/topics/plant/%C3%A9%3F/demo/demo?qos=1'",
+    ] {
+        assert!(text.contains(part) && !text.contains("mosquitto"), "{part} in {text}");
+    }
+}

@@ -32,6 +32,7 @@ pub(super) fn build_for_listener(cluster: &ValidatedCluster, listener: &Listener
     }
     let mut port = port(&listener.name, listener.port);
     port.node_port = listener.service.node_port;
+    port.app_protocol = listener.protocol.is_http().then(|| listener.protocol.scheme().to_owned());
     Service {
         metadata,
         spec: Some(ServiceSpec {

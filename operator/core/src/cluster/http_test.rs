@@ -1,0 +1,41 @@
+//! Listeners that take messages by HTTP.
+
+use operator_api::cluster::AuthenticationMethod::Password;
+
+use super::configuration::effective;
+use super::fixture::validated;
+use super::{ProblemReason, ValidatedCluster};
+use crate::rollout::History;
+use crate::user::credentials::uri;
+
+const WEB: &str = "{name: web, port: 8444, protocol: https}";
+const PLAIN: &str = "{name: plain, port: 1883, protocol: mqtt, acknowledgePlaintext: true}";
+
+fn cluster(listeners: &[&str], more: &str) -> ValidatedCluster {
+    validated(&format!("{{version: 0.2.0, listeners: [{}], {more}}}", listeners.join(", ")))
+}
+
+#[test]
+fn an_https_listener_publishes_and_users_are_still_sent_to_mqtt() {
+    let both = cluster(&[WEB, PLAIN], "");
+    let listeners = effective(&both).unwrap().listeners;
+    assert!(listeners[0].http_publish && listeners[0].protocol.is_tls());
+    assert!(!listeners[1].http_publish);
+    assert_eq!(uri(&both, Password), "mqtt://fleet-plain.iot.svc:1883");
+    assert_eq!(uri(&cluster(&[WEB], ""), Password), "https://fleet-web.iot.svc:8444");
+}
+
+#[test]
+fn an_https_listener_waits_for_new_brokers_and_no_other_inherits_its_source() {
+    let jwt = "jwt: {sharedSecretRef: {name: key}}";
+    let more = format!(
+        "brokerConfig: {{cluster: {{feature_level_max: 7}}}}, authentication: [{{name: all, {jwt}}},
+        {{name: own, listeners: [web], {jwt}}}, {{name: both, listeners: [web, plain], {jwt}}}]"
+    );
+    let mut held = cluster(&[WEB, PLAIN], &more);
+    assert_eq!(held.hold_back(&History::default()).unwrap().reason, ProblemReason::BrokersTooOld);
+    assert_eq!(Vec::from_iter(held.listeners.iter().map(|one| &*one.name)), ["plain"]);
+    assert_eq!(Vec::from_iter(held.authentication.iter().map(|one| &*one.name)), ["all", "both"]);
+    let raised = serde_json::from_str(r#"{"level": 8}"#).unwrap();
+    assert_eq!(cluster(&[WEB, PLAIN], &more).hold_back(&raised), None);
+}
