@@ -30,6 +30,7 @@ pub use integration::{Integration, IntegrationStatus};
 pub use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 pub use kinds::extension::{MqttExtension, MqttExtensionSpec, MqttExtensionStatus};
 pub use kinds::schema::{MqttSchema, MqttSchemaSpec, MqttSchemaStatus};
+pub use kinds::stream::{MqttStream, MqttStreamSpec, MqttStreamStatus};
 pub use reference::{
     ClusterRef, ConfigMapKeyRef, IssuerRef, KeyAlgorithm, SecretKeyRef, SecretName,
 };

@@ -77,6 +77,9 @@ impl Watches {
         let mut events = watcher(api, config).default_backoff().modify(prune).boxed();
         self.tasks.spawn(async move {
             while let Some(event) = events.next().await {
+                if event.is_err() && is_declared(&kind) {
+                    on_event(&Change::Failed);
+                }
                 match event {
                     Ok(event) => {
                         writer.apply_watcher_event(&kept(&event, &mut keep));
@@ -101,7 +104,11 @@ impl Watches {
 
 /// Whether the operator still runs without the CRD of a kind.
 fn is_optional(kind: &str) -> bool {
-    kind == "MqttBackup" || operator_core::kinds::Kind::named(kind).is_some()
+    kind == "MqttBackup" || is_declared(kind)
+}
+
+fn is_declared(kind: &str) -> bool {
+    operator_core::kinds::Kind::named(kind).is_some()
 }
 
 /// An event with what is kept of its object.
@@ -123,6 +130,8 @@ pub(super) enum Change<'a, K> {
     Gone(&'a K),
     /// All objects were listed anew: any of those known before may be gone.
     Relisted,
+    /// The list or the watch of a declared kind has failed, and is tried again.
+    Failed,
 }
 
 /// Tells a callback what an event means.
@@ -165,6 +174,7 @@ impl<K: Resource<DynamicType = ()>> Seen<K> {
         };
         match change {
             Change::Relisted => true,
+            Change::Failed => false,
             Change::Gone(object) => {
                 known.remove(&key(object));
                 true

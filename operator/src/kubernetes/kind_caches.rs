@@ -3,13 +3,13 @@
 //! Nothing waits for them, because their CRDs or the operator's rights may not be installed yet.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use kube::ResourceExt as _;
 use kube::runtime::reflector::Store;
 use operator_api::each_declared;
 use operator_api::kinds::{Kind, Namespaced};
 use operator_core::kinds::{AnyObject as _, Declared, Object};
+use parking_lot::Mutex;
 
 use super::cache::{Change, Seen, Watches};
 use super::rights::Rights;
@@ -25,9 +25,18 @@ impl KindCaches {
         Self(each_declared!(K => watch::<K>(watches, rights)).into())
     }
 
-    /// The objects of a cluster that are not being deleted; `None` until each kind was listed.
-    pub(super) fn of(&self, key: &ClusterKey) -> Option<Vec<Object>> {
-        Some(self.0.iter().map(|cache| cache.of(key)).collect::<Option<Vec<_>>>()?.concat())
+    /// The objects of a cluster that are not being deleted, and the kinds that can't be listed. It
+    /// is `None` until each kind was tried.
+    pub(super) fn of(&self, key: &ClusterKey) -> Option<(Vec<Object>, Vec<&'static str>)> {
+        let (mut objects, mut unlisted) = (Vec::new(), Vec::new());
+        for cache in &self.0 {
+            match cache.listing() {
+                Listing::Awaited => return None,
+                Listing::Failed => unlisted.push(cache.count().0),
+                Listing::Done => objects.extend(cache.of(key)),
+            }
+        }
+        Some((objects, unlisted))
     }
 
     /// The number of objects of each kind.
@@ -36,23 +45,34 @@ impl KindCaches {
     }
 }
 
+/// How far the first list of a kind has come. It never goes back.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Listing {
+    Awaited,
+    Failed,
+    Done,
+}
+
 trait AnyCache: Send + Sync {
-    fn of(&self, key: &ClusterKey) -> Option<Vec<Object>>;
+    fn listing(&self) -> Listing;
+    fn of(&self, key: &ClusterKey) -> Vec<Object>;
     fn count(&self) -> (&'static str, usize);
 }
 
 struct Cache<K: Declared> {
     store: Store<K>,
-    is_listed: Arc<AtomicBool>,
+    listing: Arc<Mutex<Listing>>,
 }
 
 fn watch<K: Declared>(watches: &mut Watches, rights: &Arc<Rights>) -> Arc<dyn AnyCache> {
-    let is_listed = Arc::new(AtomicBool::new(false));
-    let listed = Arc::clone(&is_listed);
+    let listing = Arc::new(Mutex::new(Listing::Awaited));
+    let noted = Arc::clone(&listing);
     let key = |it: &K| Some(ClusterKey { namespace: it.namespace()?, name: it.cluster().into() });
-    let store =
-        watch_dependents(watches, rights, key, move || listed.store(true, Ordering::Release));
-    Arc::new(Cache { store, is_listed })
+    let store = watch_dependents(watches, rights, key, move |now| {
+        let mut noted = noted.lock();
+        *noted = now.max(*noted);
+    });
+    Arc::new(Cache { store, listing })
 }
 
 /// Caches a kind whose objects name a cluster. Each edit wakes the worker of that cluster.
@@ -60,12 +80,16 @@ pub(super) fn watch_dependents<K: Namespaced>(
     watches: &mut Watches,
     rights: &Arc<Rights>,
     cluster: fn(&K) -> Option<ClusterKey>,
-    on_listed: impl Fn() + Send + 'static,
+    on_listed: impl Fn(Listing) + Send + 'static,
 ) -> Store<K> {
     let (rights, seen) = (Arc::clone(rights), Seen::new());
     watches.cache(None, move |change: &Change<'_, K>| {
         let (Change::Seen(object) | Change::Gone(object)) = change else {
-            on_listed();
+            on_listed(if matches!(change, Change::Failed) {
+                Listing::Failed
+            } else {
+                Listing::Done
+            });
             return rights.wake_known();
         };
         if seen.is_news(change)
@@ -77,16 +101,18 @@ pub(super) fn watch_dependents<K: Namespaced>(
 }
 
 impl<K: Declared> AnyCache for Cache<K> {
-    fn of(&self, key: &ClusterKey) -> Option<Vec<Object>> {
-        self.is_listed.load(Ordering::Acquire).then(|| {
-            let here = self.store.state_filter(|object| {
-                let metadata = object.meta();
-                metadata.namespace.as_ref() == Some(&key.namespace)
-                    && metadata.deletion_timestamp.is_none()
-                    && object.cluster() == key.name
-            });
-            here.iter().map(|object| object.share()).collect()
-        })
+    fn listing(&self) -> Listing {
+        *self.listing.lock()
+    }
+
+    fn of(&self, key: &ClusterKey) -> Vec<Object> {
+        let here = self.store.state_filter(|object| {
+            let metadata = object.meta();
+            metadata.namespace.as_ref() == Some(&key.namespace)
+                && metadata.deletion_timestamp.is_none()
+                && object.cluster() == key.name
+        });
+        here.iter().map(|object| object.share()).collect()
     }
 
     fn count(&self) -> (&'static str, usize) {

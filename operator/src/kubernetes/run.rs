@@ -286,8 +286,8 @@ fn caches(watches: &mut Watches, clusters: &DirtySet, rights: &Arc<Rights>) -> C
     let given = format!("{WATCH_LABEL}=true");
     Caches {
         clusters: watch_clusters(watches, clusters, rights),
-        users: watch_dependents(watches, rights, ClusterKey::of_user, || ()),
-        acls: watch_dependents(watches, rights, ClusterKey::of_acl, || ()),
+        users: watch_dependents(watches, rights, ClusterKey::of_user, drop),
+        acls: watch_dependents(watches, rights, ClusterKey::of_acl, drop),
         backups: Backups::watch(watches, own),
         integrations: KindCaches::watch(watches, rights),
         own_secrets: {

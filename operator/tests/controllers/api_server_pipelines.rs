@@ -1,12 +1,13 @@
-//! Sinks, rules and bridges on a real API server, with the rights that the chart grants.
+//! Sinks, rules, bridges and streams on a real API server, with the rights that the chart grants.
 
-use k8s_openapi::api::core::v1::{Pod, Secret};
-use operator_api::{MqttBridge, MqttRule, MqttSink};
+use k8s_openapi::api::core::v1::{Pod, Secret, Service};
+use operator_api::{MqttBridge, MqttRule, MqttSink, MqttStream};
 use serde_json::{Value, json};
 
 use super::api_server::{World, clients};
 use super::api_server_waits::{create, edit, until_object};
 use super::pipelines::{BRIDGE, COPIES, RULE, SINK, spec};
+use super::streams::{STREAM, report};
 
 #[tokio::test]
 async fn on_a_real_api_server_the_first_sink_and_its_next_password_restart_no_broker() {
@@ -42,5 +43,23 @@ async fn on_a_real_api_server_the_first_sink_and_its_next_password_restart_no_br
     };
     let pod = until_object("the pod is touched", world.api::<Pod>(), "fleet-0", is_touched).await;
     assert_eq!(pod["metadata"]["uid"], first["metadata"]["uid"]);
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn on_a_real_api_server_a_stream_is_ready_and_shows_its_groups() {
+    let Some(clients) = clients().await else { return };
+    let world = World::new(clients, "streams").await;
+    world.brokers.set_feature_level(8);
+    world.brokers.report_integrations(|one| one.stream = Some(report(false)));
+    world.apply(json!({"listeners": [{"name": "web", "port": 8444, "protocol": "https"}]})).await;
+    let running = world.start();
+    world.until_ready().await;
+    let (api, is_ready) = (world.api::<MqttStream>(), super::world::World::is_ready);
+    create(api.clone(), json!({"metadata": {"name": "plant"}, "spec": spec(STREAM)})).await;
+    let stream = until_object("the stream is ready", api, "plant", is_ready).await;
+    assert_eq!(stream["status"]["groups"][63]["lag"], 99);
+    let service = json!(world.api::<Service>().get("fleet-web").await.expect("a Service"));
+    assert_eq!(service["spec"]["ports"][0]["appProtocol"], "https");
     running.stop().await;
 }

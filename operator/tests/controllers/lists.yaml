@@ -50,3 +50,8 @@ spec:
   module: {image: "registry.example/iot/modbus:1", pullSecrets: [{name: pull}]}
   topics: ["a/#"]
   allow: {publish: [b]}
+---
+apiVersion: mqtt.dunlin.io/v1alpha1
+kind: MqttStream
+metadata: {name: lists}
+spec: {clusterRef: {name: lists}, topics: ["a/#"], retention: {bytes: 1Gi}, groups: [{name: billing}]}

@@ -44,6 +44,7 @@ mod rollout;
 mod rotation;
 mod schemas;
 mod server_chains;
+mod streams;
 mod volumes;
 mod world;
 

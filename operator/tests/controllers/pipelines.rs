@@ -24,7 +24,7 @@ pub(super) fn path(key: &str) -> String {
 }
 
 pub(super) fn apply(world: &World, key: &str, fields: &str) {
-    let kind = ["Sink", "Rule", "Bridge", "Schema", "Extension"]
+    let kind = ["Sink", "Rule", "Bridge", "Schema", "Extension", "Stream"]
         .into_iter()
         .find(|k| key.starts_with(&k.to_lowercase()));
     let kind = format!("Mqtt{}", kind.expect("a kind"));

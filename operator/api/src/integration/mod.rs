@@ -70,6 +70,9 @@ pub struct IntegrationStatus {
     /// When the oldest of them arrived.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub oldest_waiting: Option<Time>,
+    /// Messages of a rule's stream that it has not read yet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stream_lag: Option<u64>,
     /// Dead letters that can be sent again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dead_letters: Option<u64>,

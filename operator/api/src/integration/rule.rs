@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{IntegrationStatus, Queue};
+use crate::kinds::stream::RuleStream;
 use crate::reference::ClusterRef;
 use crate::schema;
 
@@ -68,6 +69,9 @@ pub struct MqttRuleSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::topic_name")]
     pub dead_letter_topic: Option<String>,
+    /// A stream to read, so that the rule can start in the past; default: it gets live messages.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stream: Option<RuleStream>,
 }
 
 /// What a rule does with a row: exactly one of these.

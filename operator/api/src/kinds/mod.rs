@@ -5,6 +5,7 @@
 
 pub mod extension;
 pub mod schema;
+pub mod stream;
 
 use std::fmt::Debug;
 use std::sync::LazyLock;
@@ -34,6 +35,7 @@ macro_rules! each_declared {
             { type $K = $crate::MqttBridge; $value },
             { type $K = $crate::MqttSchema; $value },
             { type $K = $crate::MqttExtension; $value },
+            { type $K = $crate::MqttStream; $value },
         ]
     };
 }

@@ -288,3 +288,19 @@
   manifest: {kind: MqttExtension, metadata: {name: a}, spec: {clusterRef: {name: fleet}, module: {file: a}, limits: {memory: 257Mi}}}
 - says: "from 10ms to 5m"
   manifest: {kind: MqttExtension, metadata: {name: a}, spec: {clusterRef: {name: fleet}, module: {file: a}, limits: {timeout: 1ms}}}
+- says: "retention.bytes"
+  manifest: {kind: MqttStream, metadata: {name: a}, spec: {clusterRef: {name: fleet}, topics: [a], retention: {age: 1h}}}
+- says: "bytes from 64Ki"
+  manifest: {kind: MqttStream, metadata: {name: a}, spec: {clusterRef: {name: fleet}, topics: [a], retention: {bytes: 63Ki}}}
+- says: "bytes from 64Ki"
+  manifest: {kind: MqttStream, metadata: {name: a}, spec: {clusterRef: {name: fleet}, topics: [a], retention: {bytes: 10GB}}}
+- says: "at least 1s"
+  manifest: {kind: MqttStream, metadata: {name: a}, spec: {clusterRef: {name: fleet}, topics: [a], retention: {age: 0h, bytes: 1Gi}}}
+- says: "give plain topics"
+  manifest: {kind: MqttStream, metadata: {name: a}, spec: {clusterRef: {name: fleet}, topics: ["$SYS/#"], retention: {bytes: 1Gi}}}
+- says: "one level of a topic"
+  manifest: {kind: MqttStream, metadata: {name: a}, spec: {clusterRef: {name: fleet}, topics: [a], retention: {bytes: 1Gi}, groups: [{name: a/b}]}}
+- says: "must be first, new, an age"
+  manifest: {kind: MqttRule, metadata: {name: past}, spec: {clusterRef: {name: fleet}, sql: s, actions: [{republish: {topic: b}}], stream: {name: a, start: yesterday}}}
+- says: "or set acknowledgePlaintext"
+  manifest: {kind: MqttCluster, metadata: {name: web}, spec: {version: 0.2.0, listeners: [{name: web, port: 8080, protocol: http}]}}

@@ -1,8 +1,10 @@
-//! Whether the brokers can hold all queues when they are full. Pure.
+//! Whether the brokers can hold all queues and streams when they are full. Pure.
 
+use broker_config::QueueSpec;
 use operator_api::measure;
 
 use super::wanted::Draft;
+use crate::capacity::{Bytes, stream_disk};
 use crate::cluster::ValidatedCluster;
 
 /// A volume also holds the log and snapshots.
@@ -12,10 +14,54 @@ const INDEX_BYTES: i128 = 150;
 /// A broker's budget leaves a quarter of its memory limit free.
 const MEMORY_PER_INDEX_BYTE: i128 = 4;
 
-/// What the brokers lack for the queues' limits, with advice; `None` if the queues fit.
-pub(super) fn shortage(cluster: &ValidatedCluster, drafts: &[Draft]) -> Option<String> {
-    let queues = drafts.iter().filter_map(|draft| draft.record.as_ref().ok()?.queue());
-    let bytes = queues.clone().map(|queue| queue.bytes_max).fold(0, u64::saturating_add);
+/// What records hold when they are full.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Room {
+    pub(super) queued_bytes: u64,
+    pub(super) queued_messages: u64,
+    pub(super) stream_bytes: u64,
+}
+
+impl Room {
+    pub(super) const fn of_queue(queue: &QueueSpec) -> Self {
+        Self { queued_bytes: queue.bytes_max, queued_messages: queue.messages_max, stream_bytes: 0 }
+    }
+
+    pub(super) fn of_all(drafts: &[Draft]) -> Self {
+        let each = drafts.iter().filter_map(|draft| Some(draft.record.as_ref().ok()?.room()));
+        each.fold(Self::default(), |sum, one| Self {
+            queued_bytes: sum.queued_bytes.saturating_add(one.queued_bytes),
+            queued_messages: sum.queued_messages.saturating_add(one.queued_messages),
+            stream_bytes: sum.stream_bytes.saturating_add(one.stream_bytes),
+        })
+    }
+
+    pub(super) const fn bytes(self) -> u64 {
+        self.queued_bytes.saturating_add(self.stream_bytes)
+    }
+}
+
+/// What the brokers lack for this room, with advice; `None` if it fits.
+pub(super) fn shortage(cluster: &ValidatedCluster, room: Room) -> Option<String> {
+    of_queues(cluster, room).or_else(|| of_streams(cluster, room))
+}
+
+fn of_streams(cluster: &ValidatedCluster, room: Room) -> Option<String> {
+    let queues = room.queued_bytes.saturating_mul(VOLUME_PER_QUEUED_BYTE);
+    let (needed, size) =
+        (stream_disk(room.stream_bytes).saturating_add(queues), cluster.storage.size_bytes);
+    (needed > size).then(|| {
+        let [streams, needed, size] = [room.stream_bytes, needed, size].map(Bytes);
+        format!(
+            "the cluster's streams may grow to {streams}, and need {needed} of disk together with \
+             its queues, but a volume has {size}: lower an MqttStream's spec.retention.bytes, or \
+             raise the MqttCluster's spec.storage.size"
+        )
+    })
+}
+
+fn of_queues(cluster: &ValidatedCluster, room: Room) -> Option<String> {
+    let bytes = room.queued_bytes;
     let bytes_max = cluster.storage.size_bytes / VOLUME_PER_QUEUED_BYTE;
     if bytes > bytes_max {
         return Some(format!(
@@ -26,7 +72,7 @@ pub(super) fn shortage(cluster: &ValidatedCluster, drafts: &[Draft]) -> Option<S
         ));
     }
     let memory = measure::quantity(&cluster.resources.limits.get("memory")?.0)? / 1_000_000_000;
-    let messages: i128 = queues.map(|queue| i128::from(queue.messages_max)).sum();
+    let messages = i128::from(room.queued_messages);
     let messages_max = memory / MEMORY_PER_INDEX_BYTE / INDEX_BYTES;
     (messages > messages_max).then(|| {
         format!(

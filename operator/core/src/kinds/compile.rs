@@ -7,7 +7,7 @@ use broker_policy::{Record, RecordKey, records};
 use operator_api::admit::is_object_name;
 
 use super::copies::{Copies, named_by};
-use super::{DECLARED, Kind, Stock, Wanted, is_of_module};
+use super::{DECLARED, Kind, Room, Stock, Wanted, is_of_module};
 use crate::cluster::REMOVE_CAP;
 use crate::policy::{CompiledPolicy, Editor, Problem, ProblemReason};
 use crate::rights::Survey;
@@ -46,6 +46,16 @@ impl Others<'_> {
     #[must_use]
     pub fn in_force<R: records::Kind>(&self, own_name: &str) -> Option<R> {
         self.compiler.records.get(&RecordKey::of::<R>(own_name))?.read()
+    }
+
+    /// What all objects hold when they are full.
+    pub(super) fn room(&self) -> Room {
+        self.asked().wanted.room
+    }
+
+    /// The problem of a spec that names this record, if the brokers are too old for its kind.
+    pub(super) fn too_old(&self, key: &RecordKey) -> Option<Problem> {
+        self.asked().too_old(Kind::of_record(key)?)
     }
 
     fn asked(&self) -> &Compiler {
@@ -127,10 +137,22 @@ impl Compiler {
     pub(crate) fn learn_level(&mut self, survey: &Survey) -> bool {
         let supports = |it: &Self| Vec::from_iter(DECLARED.iter().map(|kind| it.support(kind)));
         let (before, answers) = (supports(self), || survey.answers.values());
+        let was_assumed = self.level_lowest.is_none();
         let levels = answers().map(|one| one.cluster_feature_level);
         self.level_reached = levels.fold(self.level_reached, u32::max);
         self.level_lowest = answers().map(|one| one.feature_level).min().or(self.level_lowest);
-        supports(self) != before && !self.facts.is_empty()
+        if supports(self) == before || self.facts.is_empty() {
+            return false;
+        }
+        self.compile();
+        if was_assumed {
+            // Such a record was never sent. The next push recalls the one in force.
+            let is_too_new = |facts: &Facts| {
+                facts.problem.as_ref().is_some_and(|it| it.reason == ProblemReason::BrokersTooOld)
+            };
+            self.records.retain(|key, _| !self.facts.get(key).is_some_and(is_too_new));
+        }
+        true
     }
 
     /// Whether brokers have answered, and the cluster has not reached this feature level.
@@ -166,14 +188,17 @@ impl Compiler {
     }
 
     fn compile(&mut self) {
-        let Wanted { drafts, is_complete, .. } = &self.wanted;
+        let Wanted { drafts, is_complete, unlisted, .. } = &self.wanted;
         let keys: BTreeSet<_> = drafts.iter().map(|draft| &draft.key).collect();
         self.claimed.extend(self.facts.keys().cloned());
         self.facts.retain(|key, _| keys.contains(key));
         if *is_complete {
             self.claimed.clear();
         }
-        let is_deleted = |key: &RecordKey| *is_complete || self.claimed.contains(key);
+        let is_listed =
+            |key: &RecordKey| Kind::of_record(key).is_none_or(|it| !unlisted.contains(&it.name()));
+        let is_deleted =
+            |key: &RecordKey| *is_complete && is_listed(key) || self.claimed.contains(key);
         self.records.retain(|key, _| keys.contains(key) || !is_deleted(key));
         self.stock.modules.retain(|key, _| self.records.contains_key(key));
         let (naming, named): (Vec<_>, Vec<_>) = drafts.iter().partition(|it| it.names_others);

@@ -3,7 +3,7 @@
 //! [`Wanted`] reads the objects, their Secrets and their ConfigMaps. The [rights driver](crate::rights) compiles them,
 //! and sends them with the users' records.
 //!
-//! Removing a record deletes its queue. So a broken object keeps its last valid record, and only
+//! Removing a record deletes its messages. So a broken object keeps its last valid record, and only
 //! the deletion of the object removes it. A restarted operator reads such records from the brokers.
 
 mod capacity;
@@ -22,9 +22,11 @@ mod schema_spec;
 mod schema_spec_test;
 mod spec;
 mod status;
+mod stream;
 mod table;
 mod wanted;
 
+pub use capacity::Room;
 pub(crate) use compile::Compiler;
 pub use compile::{Facts, Others};
 pub use copies::Copies;

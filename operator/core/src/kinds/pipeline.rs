@@ -1,8 +1,8 @@
 //! MqttSink, MqttBridge and MqttRule as declared kinds. Pure.
 
 use broker_admin_api::IntegrationStatus as Reported;
-use broker_config::{Cause, EntryError, INTEGRATIONS_MAX, Mistake, QueueSpec, Step};
-use broker_pipeline::{BridgeRecord, Rule, RuleRecord, SinkRecord};
+use broker_config::{Cause, EntryError, INTEGRATIONS_MAX, Mistake, RuleSpec, Step};
+use broker_pipeline::{BridgeRecord, Rule, RuleRecord, SinkRecord, StreamRecord};
 use broker_policy::RecordKey;
 use heck::ToLowerCamelCase as _;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -10,7 +10,7 @@ use operator_api::{IntegrationStatus, MqttBridge, MqttRule, MqttSink};
 
 use super::schema::need_schemas;
 use super::status::time;
-use super::{Declared, Find, Others, Traits, spec};
+use super::{Declared, Find, Others, Room, Traits, spec};
 use crate::cluster::SecretFiles;
 use crate::policy::{Problem, ProblemReason};
 
@@ -62,8 +62,8 @@ impl Declared for MqttBridge {
         count(status, whole);
     }
 
-    fn queue(record: &BridgeRecord) -> Option<&QueueSpec> {
-        Some(&record.0.queue)
+    fn room(record: &BridgeRecord) -> Room {
+        Room::of_queue(&record.0.queue)
     }
 }
 
@@ -83,8 +83,9 @@ impl Declared for MqttRule {
         let sink = |name: &str| others.record::<SinkRecord>(name)?.read::<SinkRecord>()?.0.kind();
         let bridge = |name: &str| others.record::<BridgeRecord>(name).is_some();
         let error = match Rule::compile(rule, sink, bridge) {
-            Ok(rule) => {
-                let named = rule.query.schemas().unwrap_or_default();
+            Ok(compiled) => {
+                need_stream(rule, &compiled, others)?;
+                let named = compiled.query.schemas().unwrap_or_default();
                 return need_schemas("sql", named, others).map(|()| Vec::new());
             }
             Err(error) => error,
@@ -103,11 +104,26 @@ impl Declared for MqttRule {
     fn count(status: &mut IntegrationStatus, whole: &Reported) {
         count(status, whole);
         status.matched = Some(whole.counts.matched);
+        status.stream_lag = whole.backlog.as_ref().map(|backlog| backlog.lag);
     }
 
-    fn queue(record: &RuleRecord) -> Option<&QueueSpec> {
-        Some(&record.0.queue)
+    fn room(record: &RuleRecord) -> Room {
+        Room::of_queue(&record.0.queue)
     }
+}
+
+/// Fails unless the rule's stream, if it names one, is in force and keeps the rule's topics.
+fn need_stream(spec: &RuleSpec, rule: &Rule, others: &Others<'_>) -> Result<(), Problem> {
+    let Some(stream) = &spec.stream else { return Ok(()) };
+    let key = RecordKey::of::<StreamRecord>(&stream.name);
+    let missing = || Some(Problem::new(ProblemReason::StreamMissing, others.missing(&key)?));
+    if let Some(Problem { reason, message }) = others.too_old(&key).or_else(missing) {
+        return Err(Problem::new(reason, format!("spec.stream: {message}")));
+    }
+    let find = |name: &str| Some(others.record::<StreamRecord>(name)?.read::<StreamRecord>()?.0);
+    // An edit of the stream can mend it, so the rule is not stalled.
+    rule.check_stream(spec, find)
+        .map_err(|error| Problem { reason: ProblemReason::StreamMissing, ..invalid(error) })
 }
 
 fn count(status: &mut IntegrationStatus, whole: &Reported) {
@@ -125,6 +141,8 @@ fn count(status: &mut IntegrationStatus, whole: &Reported) {
 
 /// The keys whose field is not the same name in camel case.
 const FIELDS: &[(&str, &str)] = &[
+    ("ack_timeout_seconds", "ackTimeout"),
+    ("age_seconds", "age"),
     ("bearer_token", "bearerTokenSecretRef"),
     ("client_id", "clientID"),
     ("keep_alive_seconds", "keepAlive"),

@@ -22,7 +22,10 @@ pub fn rule_spec(object: &MqttRule) -> config::RuleSpec {
         ordered: spec.ordered,
         queue: queue(&spec.queue),
         actions: spec.actions.iter().filter_map(action).collect(),
-        stream: None,
+        stream: spec.stream.clone().map(|stream| config::RuleStream {
+            name: stream.name,
+            start: stream.start.unwrap_or_else(|| config::RuleStream::default().start),
+        }),
     }
 }
 

@@ -167,6 +167,7 @@ impl Reports {
             findings.extend(
                 whole.queue.filter(|_| traits.has_queue).map(|queue| room(&queue, &status)),
             );
+            findings.extend(whole.stream.as_ref().map(|stream| stream_room(stream.refusing)));
             object.count(&mut status, whole);
         }
         set_conditions(&mut status.conditions, &findings, generation, now);
@@ -264,6 +265,16 @@ fn room(queue: &QueueStatus, before: &Status) -> Finding {
     }
     let message = format!("the queue is {percent}% full: {advice}");
     Finding::new(QUEUE_HAS_ROOM, false, "QueueFilling", message)
+}
+
+/// A full stream that drops its oldest messages works as it should.
+fn stream_room(is_refusing: bool) -> Finding {
+    if !is_refusing {
+        return Finding::new(QUEUE_HAS_ROOM, true, "HasRoom", "the stream takes new messages");
+    }
+    let message = "the stream is full, and refuses its publishers: raise spec.retention.bytes, \
+                   lower spec.retention.age, or set spec.whenFull to DropOldest";
+    Finding::new(QUEUE_HAS_ROOM, false, "StreamFull", message)
 }
 
 /// A broker's Unix seconds.

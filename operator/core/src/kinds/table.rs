@@ -7,7 +7,6 @@ use std::ops::Deref;
 use std::sync::{Arc, LazyLock};
 
 use broker_admin_api::IntegrationStatus as Reported;
-use broker_config::QueueSpec;
 use broker_policy::{Record, RecordKey, records};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use operator_api::each_declared;
@@ -18,7 +17,7 @@ use serde_json::{Value, json};
 
 use super::compile::Others;
 use super::credentials::FindSecret;
-use super::{FindConfigMap, FindModule, Status};
+use super::{FindConfigMap, FindModule, Room, Status};
 use crate::cluster::SecretFiles;
 use crate::policy::{Problem, ProblemReason};
 
@@ -73,9 +72,9 @@ pub trait Declared:
     /// Writes the counters of the `whole` cluster into a status.
     fn count(status: &mut Self::Status, whole: &Reported);
 
-    /// The limits of the record's queue, for a kind that has one.
-    fn queue(_: &Self::Record) -> Option<&QueueSpec> {
-        None
+    /// What the record holds at most, for a kind that keeps messages.
+    fn room(_: &Self::Record) -> Room {
+        Room::default()
     }
 }
 
@@ -88,7 +87,7 @@ pub struct Traits {
     pub objects_max: usize,
     /// Whether it names objects of other kinds. It is then checked after them.
     pub names_others: bool,
-    /// Whether messages wait in it. Its deletion then loses data.
+    /// Whether it keeps messages. Its deletion then loses data.
     pub has_queue: bool,
     /// Whether it has a target, and so the condition `Connected`.
     pub connects: bool,
@@ -265,8 +264,8 @@ pub trait Unchecked: Any + Debug + Send + Sync {
     /// # Errors
     /// The field that must change.
     fn check(&self, others: &Others<'_>) -> Result<(Record, Vec<String>), Problem>;
-    /// See [`Declared::queue`].
-    fn queue(&self) -> Option<&QueueSpec>;
+    /// See [`Declared::room`].
+    fn room(&self) -> Room;
     /// Whether `other` is an equal record.
     fn equals(&self, other: &dyn Any) -> bool;
 }
@@ -281,8 +280,8 @@ impl<K: Declared> Unchecked for RecordOf<K> {
             .map_err(|why| Problem::new(ProblemReason::InvalidSpec, why.to_string()))?;
         Ok((record, warnings))
     }
-    fn queue(&self) -> Option<&QueueSpec> {
-        K::queue(&self.0)
+    fn room(&self) -> Room {
+        K::room(&self.0)
     }
     fn equals(&self, other: &dyn Any) -> bool {
         other.downcast_ref::<Self>().is_some_and(|other| self.0 == other.0)

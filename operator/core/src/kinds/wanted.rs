@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use operator_api::MqttCluster;
 
 use super::copies::{Copies, PREFIX};
-use super::{Find, Module, Object, Order, Traits, Unchecked, capacity};
+use super::{Find, Module, Object, Order, Room, Traits, Unchecked, capacity};
 use crate::backup::CLAIM_WITHIN;
 use crate::cluster::{self, SecretFiles, ValidatedCluster};
 use crate::policy::{Editor, Problem, ProblemReason};
@@ -26,9 +26,13 @@ pub struct Wanted {
     pub(super) copies: Copies,
     /// Whether a record that never had an object is removed. By default the objects are unknown.
     pub(super) is_complete: bool,
+    /// The kinds whose objects can't be listed. Their records stay.
+    pub(super) unlisted: Vec<&'static str>,
     /// The highest feature level that the cluster's configuration allows.
     pub(super) level_max: Option<u32>,
-    /// What the brokers lack to hold all queues when they are full.
+    /// What all drafts hold when they are full.
+    pub(super) room: Room,
+    /// What the brokers lack for that.
     pub(super) shortage: Option<String>,
 }
 
@@ -75,7 +79,8 @@ impl Wanted {
             let (key, module) = (object.key(), found.take());
             wanted.drafts.push(Draft { key, kind, editor, names_others, record, module });
         }
-        wanted.shortage = capacity::shortage(cluster, &wanted.drafts);
+        wanted.room = Room::of_all(&wanted.drafts);
+        wanted.shortage = capacity::shortage(cluster, wanted.room);
         wanted
     }
 
@@ -89,6 +94,11 @@ impl Wanted {
         let created = object.metadata.creation_timestamp.as_ref();
         let is_new = created.is_some_and(|created| now.duration_since(created.0) < CLAIM_WITHIN);
         self.is_complete &= !(cluster.awaits_backup && is_new);
+    }
+
+    /// Keeps the records of these kinds, whose objects are unknown.
+    pub fn keep_unlisted(&mut self, kinds: &[&'static str]) {
+        self.unlisted = kinds.to_vec();
     }
 
     fn read(

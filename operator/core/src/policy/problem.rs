@@ -95,6 +95,8 @@ pub enum ProblemReason {
     InvalidSpec,
     /// An action names a sink or a bridge that is not in force.
     TargetMissing,
+    /// A rule names a stream that is not in force, or that lacks its topics.
+    StreamMissing,
     /// A Secret of a sink or a bridge is not there.
     SecretMissing,
     /// Such a Secret lacks an entry.
@@ -154,6 +156,7 @@ impl ProblemReason {
             Self::StartFailed => "StartFailed",
             Self::InvalidSpec => "InvalidSpec",
             Self::TargetMissing => "TargetMissing",
+            Self::StreamMissing => "StreamMissing",
             Self::SecretMissing => "SecretMissing",
             Self::SecretIncomplete => "SecretIncomplete",
             Self::LimitReached => "LimitReached",

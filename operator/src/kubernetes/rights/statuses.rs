@@ -40,6 +40,8 @@ pub(crate) struct Objects {
     pub(crate) acls: Vec<Arc<MqttAcl>>,
     /// `None` while they can't be listed.
     pub(crate) integrations: Option<Vec<Object>>,
+    /// The declared kinds that can't be listed, as when a CRD is missing.
+    pub(crate) unlisted: Vec<&'static str>,
 }
 
 impl Objects {

@@ -120,7 +120,8 @@ pub(crate) fn objects(scope: &Scope, key: &ClusterKey) -> Objects {
         acl.spec.cluster_ref.name == key.name && is_here(&acl.metadata.namespace)
     });
     acls.sort_by(|one, other| one.metadata.name.cmp(&other.metadata.name));
-    Objects { users, acls, integrations: scope.caches.integrations.of(key) }
+    let (integrations, unlisted) = scope.caches.integrations.of(key).unzip();
+    Objects { users, acls, integrations, unlisted: unlisted.unwrap_or_default() }
 }
 
 impl Worker {
@@ -370,6 +371,7 @@ impl Worker {
             Wanted::of(&prepared.cluster, integrations, folder, find)
         });
         wanted.await_restored(&prepared.cluster, object, self.scope.now());
+        wanted.keep_unlisted(&objects.unlisted);
         self.driver.integrate(wanted);
     }
 

@@ -1,0 +1,115 @@
+//! MqttStream as a declared kind. Pure.
+
+use std::cmp::Reverse;
+
+use broker_admin_api::{IntegrationStatus as Reported, StreamGroupStatus};
+use broker_backup::STATE_BYTES_MAX;
+use broker_config::{INTEGRATIONS_MAX, StreamGroup, StreamRetention, StreamSpec, StreamWhenFull};
+use broker_pipeline::StreamRecord;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use operator_api::kinds::stream::{Group, GroupStatus, WhenFull};
+use operator_api::{MqttStream, MqttStreamStatus, measure};
+
+use super::pipeline::invalid;
+use super::status::time;
+use super::{Declared, Find, Others, Room, Traits};
+use crate::capacity::Bytes;
+use crate::cluster::SecretFiles;
+use crate::policy::Problem;
+
+/// The most groups in a status. Clients can create more.
+const GROUPS_MAX: usize = 64;
+
+impl Declared for MqttStream {
+    type Record = StreamRecord;
+    const TRAITS: Traits = Traits {
+        level: 8,
+        objects_max: INTEGRATIONS_MAX,
+        names_others: false,
+        has_queue: true,
+        connects: false,
+        follows_record: false,
+    };
+
+    fn cluster(&self) -> &str {
+        &self.spec.cluster_ref.name
+    }
+
+    /// An amount that can't be read becomes 0, which the check refuses.
+    fn compile(&self, _: &mut SecretFiles, _: Find<'_>) -> Result<StreamRecord, Problem> {
+        let spec = &self.spec;
+        Ok(StreamRecord(StreamSpec {
+            name: self.metadata.name.clone().unwrap_or_default(),
+            topics: spec.topics.clone(),
+            retention: StreamRetention {
+                age_seconds: spec.retention.age.as_deref().map(seconds).map(u64::from),
+                bytes: measure::bytes(&spec.retention.bytes).unwrap_or(0),
+            },
+            when_full: match spec.when_full {
+                WhenFull::DropOldest => StreamWhenFull::DropOldest,
+                WhenFull::Refuse => StreamWhenFull::Refuse,
+            },
+            groups: spec.groups.iter().map(group).collect(),
+        }))
+    }
+
+    fn check(
+        StreamRecord(spec): &StreamRecord,
+        others: &Others<'_>,
+    ) -> Result<Vec<String>, Problem> {
+        spec.validate().map_err(invalid)?;
+        let mut warnings = Vec::new();
+        if spec.when_full == StreamWhenFull::Refuse && spec.retention.age_seconds.is_none() {
+            let warning =
+                "once it is full, it stays full and refuses all messages: set spec.retention.age";
+            warnings.push(warning.to_owned());
+        }
+        let bytes = others.room().bytes();
+        if bytes > STATE_BYTES_MAX {
+            warnings.push(format!(
+                "the cluster's streams and queues may grow to {}, but backups fail above {}: lower \
+                 spec.retention.bytes",
+                Bytes(bytes),
+                Bytes(STATE_BYTES_MAX)
+            ));
+        }
+        Ok(warnings)
+    }
+
+    fn count(status: &mut MqttStreamStatus, whole: &Reported) {
+        let Some(stream) = &whole.stream else { return };
+        status.messages = Some(stream.messages);
+        status.bytes = Some(stream.bytes);
+        status.oldest = stream.oldest_at.map(time).map(Time);
+        status.refused = Some(stream.refused);
+        let mut groups = Vec::from_iter(stream.groups.iter().cloned().map(|group| {
+            let StreamGroupStatus { name, members, lag, given_up, missed, .. } = group;
+            GroupStatus { name, members, lag, given_up, missed }
+        }));
+        groups.sort_by_key(|group| Reverse(group.lag));
+        groups.truncate(GROUPS_MAX);
+        groups.sort_by(|one, other| one.name.cmp(&other.name));
+        status.groups = Some(groups);
+    }
+
+    fn room(record: &StreamRecord) -> Room {
+        Room { stream_bytes: record.0.retention.bytes, ..Room::default() }
+    }
+}
+
+fn seconds(text: &str) -> u32 {
+    measure::duration(text).and_then(|time| time.as_secs().try_into().ok()).unwrap_or(0)
+}
+
+fn group(spec: &Group) -> StreamGroup {
+    let default = StreamGroup::default();
+    StreamGroup {
+        name: spec.name.clone(),
+        start: spec.start.clone().unwrap_or(default.start),
+        ack_timeout_seconds: spec
+            .ack_timeout
+            .as_deref()
+            .map_or(default.ack_timeout_seconds, seconds),
+        tries_max: spec.tries_max.unwrap_or(default.tries_max),
+    }
+}
