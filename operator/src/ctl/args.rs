@@ -99,7 +99,7 @@ pub(super) enum Shell {
 pub(super) enum Command {
     /// Say whether a cluster is well, and which problem comes first.
     Status(StatusArgs),
-    /// Say why a cluster, broker, user, MqttAcl, backup, rule, sink, bridge or schema is not ready.
+    /// Say why a cluster, broker, user, MqttAcl, backup, rule, sink, bridge, schema or stream is not ready.
     Why(WhyArgs),
     /// Say whether a user may use a topic, and name the rule that decides.
     Can(CanArgs),
@@ -146,6 +146,9 @@ pub(super) enum Command {
     /// List, replay and discard the messages that a rule or a bridge could not deliver.
     #[command(subcommand)]
     DeadLetters(super::rule::DeadLetterCommand),
+    /// List streams and their groups, read messages, or rewind a group.
+    #[command(subcommand, alias = "streams")]
+    Stream(super::stream::StreamCommand),
 }
 
 #[derive(Debug, Args)]

@@ -6,7 +6,9 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::{Arg, Command, CommandFactory as _};
 use k8s_openapi::api::core::v1::Namespace;
-use operator_api::{MqttBackup, MqttCluster, MqttExtension, MqttRule, MqttSchema, MqttUser};
+use operator_api::{
+    MqttBackup, MqttCluster, MqttExtension, MqttRule, MqttSchema, MqttStream, MqttUser,
+};
 use operator_core::diagnosis::Dependent;
 
 use super::Program;
@@ -148,6 +150,7 @@ async fn values(global: &GlobalArgs, kind: &str) -> Result<Vec<String>> {
         "RULE" => names::<MqttRule>(&open().await?).await,
         "SCHEMA" => names::<MqttSchema>(&open().await?).await,
         "EXTENSION" => names::<MqttExtension>(&open().await?).await,
+        "STREAM" => names::<MqttStream>(&open().await?).await,
         "BROKER" => brokers(&open().await?).await,
         "OBJECT" => {
             let session = open().await?;

@@ -36,6 +36,7 @@ mod rule;
 mod schema;
 mod session;
 mod status;
+mod stream;
 mod trace;
 mod view;
 mod why;
@@ -138,6 +139,7 @@ async fn answer(session: &Session, command: &Command) -> Result<Answer> {
         Command::Forget(args) => person::forget(session, args).await,
         Command::Logs(args) => logs::logs(session, args).await,
         Command::DeadLetters(command) => rule::dead_letters(session, command).await,
+        Command::Stream(command) => stream::stream(session, command).await,
         Command::Whoami => roles::whoami(session).await,
         Command::Token(command) => roles::token(session, command).await,
         Command::Binding(command) => roles::binding(session, command).await,

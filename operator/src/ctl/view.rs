@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::lasting::{Asker, Lasting};
 use super::session::Session;
 
-const POLL_EVERY: Duration = Duration::from_millis(500);
+pub(super) const POLL_EVERY: Duration = Duration::from_millis(500);
 
 /// One kind of view.
 pub(super) struct View<F> {
@@ -62,7 +62,8 @@ impl<R: Serialize, F: Fn(String, Option<String>) -> R> View<F> {
             }
         };
         loop {
-            match poll(brokers, self.path, &(self.request)(id.clone(), cursor.clone())).await? {
+            let request = (self.request)(id.clone(), cursor.clone());
+            match poll::<Gathered<Page<E>>>(brokers, self.path, &request).await? {
                 Err(passing) => tell(passing),
                 Ok(Gathered { answer: page, silent }) => {
                     let silent =
@@ -90,11 +91,11 @@ impl<R: Serialize, F: Fn(String, Option<String>) -> R> View<F> {
 }
 
 /// The inner error is a failure that may pass, in words.
-async fn poll<E: DeserializeOwned>(
+pub(super) async fn poll<T: DeserializeOwned>(
     brokers: &Lasting,
     path: &str,
     request: &impl Serialize,
-) -> Result<Result<Gathered<Page<E>>, String>> {
+) -> Result<Result<T, String>> {
     let request = http::Request::post(path).body(serde_json::to_vec(request)?.into())?;
     let answer = match brokers.send(Asker::Caller, &request).await {
         Ok(answer) => answer,

@@ -11,6 +11,7 @@ mod revoke;
 mod roles;
 mod rules;
 mod schemas;
+mod streams;
 
 pub(crate) use rules::RULE;
 

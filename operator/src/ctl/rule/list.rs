@@ -14,7 +14,9 @@ pub(super) async fn list(session: &Session) -> Result<Answer> {
     let Answers { given, missing } = Answers::of(statuses.map(|(_, status)| status))?;
     missing.iter().for_each(|reason| session.progress.note(reason));
     let mut all = IntegrationStatus::merge(given.iter().flat_map(|status| &status.integrations));
-    all.retain(|one| !matches!(one.kind, IntegrationKind::Schema | IntegrationKind::Extension));
+    all.retain(|one| {
+        matches!(one.kind, IntegrationKind::Rule | IntegrationKind::Sink | IntegrationKind::Bridge)
+    });
     Ok(Answer { text: text(&all), json: json!({"items": all, "missing": missing}), is_yes: true })
 }
 

@@ -1,0 +1,59 @@
+//! `stream list`: one table of streams, and one of groups.
+
+use broker_admin_api::IntegrationStatus;
+use operator_core::capacity::Bytes;
+use serde_json::json;
+
+use crate::ctl::output::{Answer, columns, or_dash, printable, relative, sections};
+
+pub(super) fn list(streams: &[IntegrationStatus]) -> Answer {
+    let problems = streams.iter().filter_map(|one| {
+        Some(printable(&format!("{}: {}", one.name, one.problem.as_ref()?)) + "\n")
+    });
+    let text = match streams.is_empty() {
+        true => "the brokers keep no stream\n".to_owned(),
+        false => sections([sizes(streams), groups(streams), problems.collect()]),
+    };
+    Answer { text, json: json!({"items": streams}), is_yes: true }
+}
+
+fn sizes(all: &[IntegrationStatus]) -> String {
+    let rows = all.iter().map(|one| {
+        let stream = one.stream.clone().unwrap_or_default();
+        let percent = stream.bytes.saturating_mul(100) / stream.bytes_max.max(1);
+        [
+            one.name.clone(),
+            if stream.refusing { "Refusing".to_owned() } else { format!("{:?}", one.state) },
+            stream.messages.to_string(),
+            format!("{} ({percent}%)", size(stream.bytes)),
+            or_dash(stream.oldest_at.map(relative)),
+            stream.topics.join(" "),
+        ]
+    });
+    columns(["STREAM", "STATE", "MESSAGES", "SIZE", "OLDEST", "TOPICS"], rows)
+}
+
+fn size(bytes: u64) -> String {
+    if bytes < 1 << 20 { format!("{}Ki", bytes.div_ceil(1024)) } else { Bytes(bytes).to_string() }
+}
+
+fn groups(all: &[IntegrationStatus]) -> String {
+    let rows = all.iter().flat_map(|one| {
+        one.stream.iter().flat_map(|stream| &stream.groups).map(|group| {
+            [
+                one.name.clone(),
+                group.name.clone(),
+                group.members.to_string(),
+                group.lag.to_string(),
+                or_dash(group.oldest_at.map(relative)),
+                group.in_flight.to_string(),
+                group.given_up.to_string(),
+                group.missed.to_string(),
+            ]
+        })
+    });
+    columns(
+        ["STREAM", "GROUP", "MEMBERS", "LAG", "OLDEST", "IN FLIGHT", "GIVEN UP", "MISSED"],
+        rows,
+    )
+}

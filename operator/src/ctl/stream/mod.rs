@@ -1,0 +1,90 @@
+//! `stream`: streams, their messages and their groups.
+
+mod list;
+mod read;
+
+use anyhow::{Context as _, Result, ensure};
+use broker_admin_api::{
+    IntegrationStatus, StreamGroupRequest, StreamGroupStatus, StreamList, StreamRewindRequest,
+    StreamStatus, path,
+};
+use broker_config::stream_address::{AddressError, Start};
+use serde_json::json;
+
+use super::brokers::Brokers;
+use super::output::Answer;
+use super::session::Session;
+
+#[derive(Debug, clap::Subcommand)]
+pub(super) enum StreamCommand {
+    /// List the streams with their sizes, and their groups with their lags.
+    List,
+    /// Print the messages of a stream, oldest first. Payloads need the role operator.
+    Read(read::ReadArgs),
+    /// Move a group's position, so that it gets messages again or skips them.
+    Rewind {
+        #[command(flatten)]
+        group: Group,
+        /// first, new, an age such as -15m, a time such as 2026-12-01T08:00:00Z, or after an identifier.
+        #[arg(long, value_name = "START", value_parser = start, allow_hyphen_values = true)]
+        to: String,
+    },
+    /// Delete a group that a subscription has created. Its members are disconnected.
+    DeleteGroup(Group),
+}
+
+#[derive(Debug, Clone, clap::Args)]
+pub(super) struct Group {
+    /// The stream.
+    #[arg(value_name = "STREAM")]
+    name: String,
+    /// The group.
+    group: String,
+}
+
+/// A start, with or without the `@` that it has in a subscription.
+fn start(text: &str) -> Result<String, AddressError> {
+    let text = text.strip_prefix('@').unwrap_or(text);
+    text.parse::<Start>().map(|_| text.to_owned())
+}
+
+pub(super) async fn stream(session: &Session, command: &StreamCommand) -> Result<Answer> {
+    let cluster = session.cluster(None).await?;
+    let brokers = Brokers::of(session, &cluster).await?;
+    let broker = brokers.newest().await?;
+    let StreamList { streams } = brokers.read(broker, path::STREAMS).await?;
+    match command {
+        StreamCommand::List => Ok(list::list(&streams)),
+        StreamCommand::Read(args) => {
+            named(&streams, &args.name)?;
+            read::read(session, &cluster, args).await
+        }
+        StreamCommand::Rewind { group, to } => {
+            let StreamGroupRequest { name, group } = group.among(&streams)?;
+            let request = StreamRewindRequest { name, group, start: to.clone() };
+            let moved: StreamGroupStatus =
+                brokers.ask(broker, path::STREAM_GROUPS_REWIND, &request).await?;
+            let line = format!("group {} goes on at {to}, with a lag of {}", moved.name, moved.lag);
+            Ok(Answer::done(&line, json!(moved)))
+        }
+        StreamCommand::DeleteGroup(group) => {
+            let request = group.among(&streams)?;
+            let deleted = brokers.ask(broker, path::STREAM_GROUPS_DELETE, &request).await?;
+            Ok(Answer::done(&format!("deleted group {}", request.group), deleted))
+        }
+    }
+}
+
+fn named<'a>(all: &'a [IntegrationStatus], name: &str) -> Result<&'a StreamStatus> {
+    let found = all.iter().find(|one| one.name == name).and_then(|one| one.stream.as_ref());
+    found.with_context(|| format!("the brokers keep no stream {name:?}: see `stream list`"))
+}
+
+impl Group {
+    fn among(&self, all: &[IntegrationStatus]) -> Result<StreamGroupRequest> {
+        let Self { name, group } = self.clone();
+        let exists = named(all, &name)?.groups.iter().any(|one| one.name == group);
+        ensure!(exists, "stream {name} has no group {group:?}: see `stream list`");
+        Ok(StreamGroupRequest { name, group })
+    }
+}

@@ -1,0 +1,102 @@
+//! `stream read`: pages of messages from any broker.
+
+use anyhow::{Result, bail};
+use broker_admin_api::{StreamMessage, StreamPage, StreamQuery, path};
+use clap::value_parser;
+use jiff::Timestamp;
+use operator_api::MqttCluster;
+use serde_json::json;
+
+use super::start;
+use crate::ctl::lasting::Lasting;
+use crate::ctl::output::{Answer, write_entry};
+use crate::ctl::session::Session;
+use crate::ctl::trace::payload;
+use crate::ctl::view::{POLL_EVERY, poll};
+
+/// The most messages that a broker puts on a page.
+const PAGE_MAX: u64 = 1_000;
+
+#[derive(Debug, clap::Args)]
+pub(in crate::ctl) struct ReadArgs {
+    /// The stream.
+    #[arg(value_name = "STREAM")]
+    pub(super) name: String,
+    /// Only the topics that this filter matches.
+    filter: Option<String>,
+    /// first, new, an age such as -15m, a time such as 2026-12-01T08:00:00Z, or after an identifier.
+    #[arg(long, alias = "from", default_value = "first", value_parser = start, allow_hyphen_values = true)]
+    start: String,
+    /// Where to stop, in the same forms [default: at the newest message].
+    #[arg(long, value_parser = start, allow_hyphen_values = true)]
+    end: Option<String>,
+    /// Go on with new messages, also at another broker if one fails.
+    #[arg(short, long, conflicts_with = "end")]
+    follow: bool,
+    /// End after so many messages.
+    #[arg(short = 'C', long, value_parser = value_parser!(u64).range(1..))]
+    count: Option<u64>,
+}
+
+pub(super) async fn read(
+    session: &Session,
+    cluster: &MqttCluster,
+    args: &ReadArgs,
+) -> Result<Answer> {
+    let brokers = Lasting::open(session, cluster).await?;
+    session.progress.stop();
+    tokio::select! {
+        printed = print(session, &brokers, args) => printed.map(|()| Answer::STREAMED),
+        never = brokers.keep(session) => match never {},
+    }
+}
+
+async fn print(session: &Session, brokers: &Lasting, args: &ReadArgs) -> Result<()> {
+    let (mut start, mut left, mut told) =
+        (args.start.clone(), args.count.unwrap_or(u64::MAX), String::new());
+    loop {
+        let query = StreamQuery {
+            name: args.name.clone(),
+            start: Some(start.clone()),
+            end: args.end.clone(),
+            filter: args.filter.clone(),
+            limit: Some(left.min(PAGE_MAX) as usize),
+            ..StreamQuery::default()
+        };
+        match poll::<StreamPage>(brokers, path::STREAMS_READ, &query).await? {
+            Ok(page) => {
+                for message in &page.messages {
+                    left -= 1;
+                    if !write_entry(session.is_json, &line(message), &json!(message))? || left == 0
+                    {
+                        return Ok(());
+                    }
+                }
+                (start, told) = (page.next, String::new());
+                match (page.more, args.follow) {
+                    (true, _) => continue,
+                    (false, false) => return Ok(()),
+                    (false, true) => {}
+                }
+            }
+            Err(passing) if !args.follow => bail!("{passing}; go on with --start {start}"),
+            Err(passing) if passing == told => {}
+            Err(passing) => {
+                session.progress.note(&passing);
+                told = passing;
+            }
+        }
+        tokio::time::sleep(POLL_EVERY).await;
+    }
+}
+
+fn line(message: &StreamMessage) -> String {
+    let StreamMessage { id, summary, .. } = message;
+    let at = Timestamp::from_microsecond(id.cast_signed()).unwrap_or_default();
+    let hidden = || format!("({} bytes)", summary.payload_bytes);
+    format!(
+        "{id} {at:.3} {} {}",
+        summary.topic,
+        message.payload.as_ref().map_or_else(hidden, payload)
+    )
+}
