@@ -35,7 +35,7 @@ WASM    := wasm32-unknown-unknown
 # The parts of `make verify`.
 CHECKS := $(addprefix check-,format clippy console without-drivers rustdoc tree licences charts workflows go)
 
-.PHONY: $(CHECKS) help build run example-fleet example-pipeline example-bridge example-schemas example-extension test test-console screenshot test-tools test-previous test-confined test-long sim chaos fuzz e2e e2e-pki bench bench-instructions bench-micro verify fix crds images push images-multiarch push-multiarch arm-test chart deb install-test clean
+.PHONY: $(CHECKS) help build run example-fleet example-pipeline example-bridge example-schemas example-extension example-stream test test-console screenshot test-tools test-previous test-confined test-long sim chaos fuzz e2e e2e-pki bench bench-instructions bench-micro verify fix crds images push images-multiarch push-multiarch arm-test chart deb install-test clean
 
 help: ## what there is
 	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 25
@@ -54,8 +54,9 @@ example-fleet: ## a few hundred simulated devices and the console on this machin
 example-pipeline: ## devices, a rule and PostgreSQL on this machine
 example-bridge: ## a bridge to Mosquitto on this machine
 example-schemas: ## schemas that check JSON and Protobuf on this machine
+example-stream: ## messages by HTTP, a replay and a group on this machine
 example-extension: ## an extension in Rust that turns binary frames into JSON on this machine
-example-pipeline example-bridge example-schemas example-extension:
+example-pipeline example-bridge example-schemas example-extension example-stream:
 	$(CARGO) build --workspace --profile quick $(PROGRAMS)
 	./examples/$(@:example-%=%)/run.sh $(TARGET)/quick
 

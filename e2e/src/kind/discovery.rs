@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
 use super::cluster::Cluster;
-use super::diagnostics;
+use super::{diagnostics, streams};
 use crate::program::{eventually, run};
 
 const NAMESPACE: &str = "peers";
@@ -16,6 +16,7 @@ const NAME: &str = "shoal";
 const SOURCE: &str = "the Kubernetes API server tells where brokers are";
 
 /// Three brokers become ready by EndpointSlices alone, and find one again that has a new address.
+/// A stream outlives that broker's death.
 pub(super) async fn by_endpoint_slices(version: &str) -> Result<()> {
     let cluster = Cluster::new(NAMESPACE);
     let outcome = found_and_found_again(&cluster, version).await;
@@ -33,6 +34,7 @@ async fn found_and_found_again(cluster: &Cluster, version: &str) -> Result<()> {
         let log = cluster.kubectl(&["logs", &broker])?;
         ensure!(log.contains(SOURCE), "{broker} does not say where it has the others from: {log}");
     }
+    streams::fill(cluster, NAME).await?;
 
     let victim = brokers().last().cloned().context("three brokers")?;
     let before = cluster.get("pod", &victim)?;
@@ -54,7 +56,8 @@ async fn found_and_found_again(cluster: &Cluster, version: &str) -> Result<()> {
         Ok(())
     })
     .await?;
-    cluster.wait("mqttcluster", NAME, "Ready", Duration::from_secs(60)).await
+    cluster.wait("mqttcluster", NAME, "Ready", Duration::from_secs(60)).await?;
+    streams::read_again(cluster, &victim).await
 }
 
 fn brokers() -> [String; 3] {
@@ -69,6 +72,8 @@ fn manifests(version: &str) -> Value {
         {"apiVersion": "mqtt.dunlin.io/v1alpha1", "kind": "MqttCluster",
             "metadata": {"name": NAME, "namespace": NAMESPACE},
             "spec": {"version": version, "discovery": "kubernetes",
+                "listeners": [{"name": "tls", "port": 8883},
+                    {"name": "web", "port": streams::WEB_PORT, "protocol": "https"}],
                 "storage": {"size": "1Gi", "whenDeleted": "Delete"}}},
     ]})
 }

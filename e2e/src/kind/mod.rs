@@ -23,6 +23,7 @@ mod rules;
 mod scale;
 mod schemas;
 mod sources;
+mod streams;
 mod traffic;
 mod upgrade;
 
@@ -118,7 +119,7 @@ async fn in_other_namespaces(r: &Report, args: &KindArgs) {
     let version = args.version.as_str();
     // First, since its restore waits for the operator only briefly.
     r.scenario("an import from mosquitto", minutes(5), import::from_mosquitto()).await;
-    let name = "brokers find each other by endpoint slices (discovery)";
+    let name = "brokers find each other by endpoint slices (discovery), and keep streams";
     r.scenario(name, minutes(5), discovery::by_endpoint_slices(version)).await;
     let name = "sources of identity and dynamic security, and the console";
     r.scenario(name, minutes(5), sources::outlive_their_secret(version)).await;

@@ -14,7 +14,7 @@ use crate::tunnel::Tunnel;
 const TOPIC: &str = "fleet/pump-17/telemetry/plugin";
 
 /// Runs a command of the plugin, and expects these parts in its output.
-fn says(cluster: &Cluster, line: &str, parts: &[&str]) -> Result<()> {
+pub(super) fn says(cluster: &Cluster, line: &str, parts: &[&str]) -> Result<()> {
     // kubectl takes no flags before the name of a plugin.
     let mut arguments = vec!["mqtt", "-n", &cluster.namespace];
     arguments.extend(line.split(' '));

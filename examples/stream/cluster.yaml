@@ -1,0 +1,10 @@
+# Three brokers that take MQTT and HTTP, both over TLS.
+apiVersion: mqtt.dunlin.io/v1alpha1
+kind: MqttCluster
+metadata: {name: fleet}
+spec:
+  version: 0.2.0
+  replicas: 3
+  listeners:
+    - {name: tls, port: 8883}
+    - {name: web, port: 8444, protocol: https}
