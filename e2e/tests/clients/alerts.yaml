@@ -315,3 +315,26 @@
   minute: 12
   fires: [MqttExtensionDown]
   quiet: [MqttExtensionFailures]
+
+- name: a group falls behind, gives up and is overtaken, in a full stream with a damaged chunk
+  series:
+    - 0,1 stream_group_lag_seconds{stream="plant",group="billing"} 0+60x20
+    - 0,1 stream_group_lag_seconds{stream="plant",group="archive"} 2x20
+    - 0,1 stream_group_given_up_total{stream="plant",group="billing"} 0x10 1x9
+    - 0,1 stream_group_missed_total{stream="plant",group="billing"} 0x10 500x9
+    - 0,1 stream_refused_total{stream="plant"} 0+3x20
+    - 0 stream_chunks_damaged{} 1x20
+    - 1 stream_chunks_damaged{} 0x20
+  minute: 17
+  fires: &streams
+    [MqttStreamGroupLagging, MqttStreamGroupGivingUp, MqttStreamGroupOvertaken, MqttStreamRefusing, MqttStreamDamaged]
+- name: a group was just rewound, a chunk is being fetched, and a restarted broker counts old losses again
+  series:
+    - 0,1 stream_group_lag_seconds{stream="plant",group="billing"} 0x13 9000x6
+    - 0 stream_group_given_up_total{stream="plant",group="billing"} 7x20
+    - 1 stream_group_given_up_total{stream="plant",group="billing"} 7x10 0 7x8
+    - 0,1 stream_group_missed_total{stream="plant",group="billing"} 500x20
+    - 0,1 stream_refused_total{stream="plant"} 0 5 9x18
+    - 0 stream_chunks_damaged{} 0x15 1x4
+  minute: 17
+  quiet: *streams

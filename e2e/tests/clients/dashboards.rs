@@ -17,7 +17,7 @@ use test_kit::http::get;
 
 use crate::alerts::{items, rules, text};
 use crate::backup::admin_port;
-use crate::cluster::{binaries, quickstart, secret_entry, wait_until_ready};
+use crate::cluster::{binaries, quickstart, root, secret_entry, wait_until_ready};
 use crate::rumqttc_checks::{People, telemetry};
 use crate::rumqttc_client::{Options, Version};
 
@@ -195,6 +195,7 @@ fn every_query_of_dashboards_and_alerts_finds_its_series() -> Result<()> {
     let schema = e2e::archives::manifest("MqttSchema", "any", schema);
     std::fs::write(manifests.join("schema.yaml"), schema.to_string())?;
     std::fs::write(manifests.join("extension.yaml"), extension())?;
+    std::fs::copy(root().join("examples/stream/stream.yaml"), manifests.join("stream.yaml"))?;
     let (operator, address) =
         (binaries().join("mqtt-operator"), test_kit::free_address().to_string());
     let up = LocalUp::start_with(&operator, &manifests, &state, &["--http-listen", &address])?;

@@ -397,5 +397,24 @@ const INTEGRATIONS: Dashboard = Dashboard {
             "{{kind}} {{name}}",
             "min by (kind, name) (mqtt_broker_integration_up{$here})",
         ),
+        Panel(
+            "Streams: use of retention",
+            "percentunit",
+            "{{stream}}",
+            "max by (stream) (mqtt_broker_stream_bytes{$here} \
+             / mqtt_broker_stream_bytes_max{$here})",
+        ),
+        Panel(
+            "Streams: lag of groups",
+            "short",
+            "{{stream}} {{group}}",
+            "max by (stream, group) (mqtt_broker_stream_group_lag_messages{$here})",
+        ),
+        Panel(
+            "Streams: lag in time",
+            "s",
+            "{{stream}} {{group}}",
+            "max by (stream, group) (mqtt_broker_stream_group_lag_seconds{$here})",
+        ),
     ],
 };

@@ -1,5 +1,7 @@
 //! Alerting rules. Each has a section in `docs/reference/alerts.md`. Pure.
 
+mod declared;
+
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -78,6 +80,8 @@ pub fn of_cluster(subject: &Subject<'_>, runbook: &str) -> Value {
         + "{{ with $labels.kind }}, {{ . }} {{ $labels.name }}{{ end }}"
         + "{{ with $labels.schema }}, schema {{ . }}{{ end }}"
         + "{{ with $labels.extension }}, extension {{ . }}{{ end }}"
+        + "{{ with $labels.stream }}, stream {{ . }}{{ end }}"
+        + "{{ with $labels.group }}, group {{ . }}{{ end }}"
         + "{{ with $labels.reason }}, reason {{ . }}{{ end }}";
     let mut alerts = Vec::new();
     if subject.is_founded {
@@ -91,9 +95,10 @@ pub fn of_cluster(subject: &Subject<'_>, runbook: &str) -> Value {
     alerts.extend(messages());
     alerts.push(sources());
     alerts.extend(revocation_checks());
-    alerts.extend(integrations());
-    alerts.extend(schemas());
-    alerts.extend(extensions());
+    alerts.extend(declared::integrations());
+    alerts.extend(declared::schemas());
+    alerts.extend(declared::extensions());
+    alerts.extend(declared::streams());
     let rules = alerts.into_iter().map(|alert| {
         let expression =
             alert.expression.replace("$brokers", &brokers).replace("$cluster", &cluster);
@@ -355,92 +360,6 @@ fn revocation_checks() -> [Alert; 2] {
             expression: any("stale"),
             pending_seconds: 5 * MINUTE,
             summary: "A revocation list or an OCSP staple is out of date or missing.",
-        },
-    ]
-}
-
-fn schemas() -> [Alert; 2] {
-    [
-        Alert {
-            name: "MqttSchemaFailures",
-            severity: WARNING,
-            expression: "sum by (schema) (rate(mqtt_broker_schema_failed_total{$brokers}[5m])) > 0"
-                .into(),
-            // Longer than the range, so that a single failure wakes nobody.
-            pending_seconds: 10 * MINUTE,
-            summary: "Messages keep failing a schema.",
-        },
-        Alert {
-            name: "MqttSchemaBroken",
-            severity: CRITICAL,
-            expression: "min by (schema) (mqtt_broker_schema_up{$brokers}) == 0".into(),
-            pending_seconds: MINUTE,
-            summary: "A broker can't compile a schema, and may refuse all its messages.",
-        },
-    ]
-}
-
-fn extensions() -> [Alert; 2] {
-    [
-        Alert {
-            name: "MqttExtensionFailures",
-            severity: WARNING,
-            expression:
-                "sum by (extension) (rate(mqtt_broker_extension_failures_total{$brokers}[5m])) > 0"
-                    .into(),
-            pending_seconds: 10 * MINUTE,
-            summary: "Calls of an extension keep failing.",
-        },
-        Alert {
-            name: "MqttExtensionDown",
-            severity: CRITICAL,
-            expression: "min by (extension) (mqtt_broker_extension_up{$brokers}) == 0".into(),
-            pending_seconds: MINUTE,
-            summary: "A broker has paused an extension or can't load it, and may refuse clients.",
-        },
-    ]
-}
-
-/// Every broker reports the same queues, so each rule or bridge fires once.
-fn integrations() -> [Alert; 4] {
-    let series = |name: &str| format!("mqtt_broker_integration_{name}{{$brokers}}");
-    let half_full =
-        |name: &str| format!("{} / {} > 0.5", series(name), series(&format!("{name}_max")));
-    // A restarted broker may report an older count while it catches up, which `increase` of its own
-    // series would take for new drops.
-    let rises = |name: &str| format!("delta(max by (kind, name) ({})[15m:1m]) > 0", series(name));
-    [
-        Alert {
-            name: "MqttIntegrationDown",
-            severity: WARNING,
-            expression: format!("min by (kind, name) ({}) == 0", series("up")),
-            pending_seconds: 5 * MINUTE,
-            summary: "A rule, sink or bridge can't deliver, so its messages wait.",
-        },
-        Alert {
-            name: "MqttIntegrationQueueFilling",
-            severity: WARNING,
-            expression: format!(
-                "max by (kind, name) ({} or {})",
-                half_full("queue_messages"),
-                half_full("queue_bytes"),
-            ),
-            pending_seconds: MINUTE,
-            summary: "The queue of a rule or bridge is over half full. A full one drops messages.",
-        },
-        Alert {
-            name: "MqttIntegrationDropping",
-            severity: CRITICAL,
-            expression: ["dropped_total", "dead_letters_dropped_total"].map(rises).join(" or "),
-            pending_seconds: MINUTE,
-            summary: "A rule or bridge has dropped messages or dead letters from a full queue.",
-        },
-        Alert {
-            name: "MqttDeadLetters",
-            severity: WARNING,
-            expression: format!("max by (kind, name) ({}) > 0", series("dead_letters")),
-            pending_seconds: 5 * MINUTE,
-            summary: "A rule or bridge keeps refused messages until you replay or discard them.",
         },
     ]
 }
