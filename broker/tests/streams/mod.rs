@@ -5,3 +5,4 @@ mod reader;
 mod replay;
 pub(crate) mod rig;
 mod rights;
+mod storage;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_core::cluster_state::{SnapshotError, StateSnapshot};
-use broker_core::stored::FileRange;
+use broker_core::stored::{FileRange, MessageStore};
 use openraft::Membership;
 
 use super::MetaGroup;
@@ -17,7 +17,7 @@ use super::repair::Repairs;
 use super::status::{MetaRole, MetaStatus};
 use super::type_config::{LogId, MemberNode, SnapshotMeta, StoredMembership, Vote};
 use crate::environment::{Environment, PeerLinks, SnapshotStorage};
-use crate::storage::{NewSnapshot, into_io};
+use crate::storage::{NewSnapshot, Segments, into_io};
 
 /// Longest wait until the founder leads: it is the only voter.
 const LEADS_WITHIN: Duration = Duration::from_secs(10);
@@ -33,6 +33,24 @@ pub struct StateCopy {
     /// Its term.
     pub log_term: u64,
     state: StateSnapshot,
+    /// It is dropped after the state.
+    _erasures: Erasures,
+}
+
+/// A copy of the state keeps the messages that are erased meanwhile in their segments. This has them
+/// compacted afterwards.
+#[derive(Debug, Clone)]
+struct Erasures {
+    segments: Arc<Segments>,
+    before: u64,
+}
+
+impl Drop for Erasures {
+    fn drop(&mut self) {
+        if self.segments.erasures() != self.before {
+            self.segments.erased();
+        }
+    }
 }
 
 impl StateCopy {
@@ -90,9 +108,16 @@ impl<E: Environment> MetaGroup<E> {
     /// The state as of the last entry that this node has applied; `None` before the first.
     #[must_use]
     pub fn copy_state(&self) -> Option<StateCopy> {
+        let segments = Arc::clone(self.messages());
+        let _erasures = Erasures { before: segments.erasures(), segments };
         let (log_id, state) = self.machine.copy()?;
         let state = state.with_repairs(Arc::new(Repairs(self.sessions())));
-        Some(StateCopy { log_index: log_id.index, log_term: log_id.leader_id.term, state })
+        Some(StateCopy {
+            log_index: log_id.index,
+            log_term: log_id.leader_id.term,
+            state,
+            _erasures,
+        })
     }
 
     /// A file for a backup's state on its way in. It is removed when nobody reads it any more. Blocks.

@@ -90,6 +90,12 @@ impl PendingAcks {
         self.pubacks
     }
 
+    /// The QoS 2 messages that wait for their commit.
+    pub(crate) fn uncommitted_qos2(&self) -> impl Iterator<Item = PacketId> {
+        let waiting = self.queue.iter().filter(|ack| ack.proposal.is_some());
+        waiting.filter(|ack| ack.kind == AckKind::PubRec).map(|ack| ack.packet_id)
+    }
+
     /// Whether the PUBREC for this identifier is still to be sent.
     pub(crate) fn holds_pubrec(&self, packet_id: PacketId) -> bool {
         let is_it = |ack: &PendingAck| ack.kind == AckKind::PubRec && ack.packet_id == packet_id;

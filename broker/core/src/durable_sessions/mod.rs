@@ -64,6 +64,8 @@ mod property_test;
 #[cfg(test)]
 mod steps_test;
 #[cfg(test)]
+mod streaming_test;
+#[cfg(test)]
 mod sweep_test;
 #[cfg(test)]
 mod testing;

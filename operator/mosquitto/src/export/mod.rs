@@ -101,7 +101,8 @@ pub fn export(manifests: &Manifests, options: &ExportOptions<'_>) -> Result<Expo
                 .to_plain()
                 .map_err(Error::backup)?;
             out.report.count_state(&state);
-            out.report.add(Note, "mosquitto.db holds neither wills nor delayed messages");
+            out.report
+                .add(Note, "mosquitto.db holds neither wills nor delayed messages nor streams");
             out.report.add(
                 Wider,
                 "Mosquitto gives a session to any user that connects with its client id",

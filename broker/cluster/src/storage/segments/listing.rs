@@ -49,9 +49,10 @@ impl Listing {
 }
 
 impl Segments {
-    /// To be taken together with a copy of the state.
+    /// To be taken together with the copy of the state for a snapshot.
     #[must_use]
     pub fn moment(&self) -> Moment {
+        self.is_snapshot_asked.store(false, Relaxed);
         let spilled_bytes = self.stats.spilled_bytes.load(Relaxed);
         Moment { spilled_bytes, erasures: self.erasures.load(Relaxed) }
     }
@@ -63,7 +64,6 @@ impl Segments {
         moment: Moment,
         mut file: Box<dyn NewSnapshot>,
     ) -> io::Result<SnapshotContent> {
-        self.is_snapshot_asked.store(false, Relaxed);
         let mut suspects = std::mem::take(&mut *lock(&self.suspects));
         if !suspects.is_empty() {
             lock(&self.table).active.take_if(|active| suspects.contains(active));

@@ -144,6 +144,11 @@ impl Segments {
         Ok(table.row(id).bytes)
     }
 
+    /// How many erasures this process has applied.
+    pub(crate) fn erasures(&self) -> u64 {
+        self.erasures.load(Relaxed)
+    }
+
     /// The room that the next snapshot may need for segments.
     #[must_use]
     pub fn room_needed(&self) -> u64 {
@@ -183,5 +188,6 @@ impl MessageStore for Segments {
 
     fn erased(&self) {
         self.erasures.fetch_add(1, Relaxed);
+        self.ask_for_snapshot();
     }
 }

@@ -227,6 +227,16 @@ impl Engine {
                 Some(ReasonCode::ImplementationSpecificError)
             }
             Verdict::Full | Verdict::Refused | Verdict::Unavailable | Verdict::Unknown => {
+                // A session in memory must not take their next try for a repetition.
+                if verdict != Verdict::Unknown
+                    && let Some(acks) = &connection.pending_acks
+                    && let Some(session) =
+                        connection.session.and_then(|it| self.sessions.get_mut(it))
+                {
+                    for packet_id in acks.uncommitted_qos2() {
+                        session.inbound_qos2.remove(packet_id);
+                    }
+                }
                 return self.close(now, id, None, WillFate::Published);
             }
             Verdict::Stale => {

@@ -52,6 +52,7 @@ mod shared_property;
 mod shared_strategy;
 mod shared_two_engines;
 mod state;
+mod stream_entry;
 mod streams;
 mod subscribe;
 mod sys;
