@@ -119,9 +119,10 @@ impl Integrations {
         let (entries, declared) = (Arc::clone(&self.entries.borrow()), self.site.feeds.specs());
         let status = |Entry { version, health, .. }: &Entry| IntegrationStatus {
             version: version.clone(),
+            // Before the queue, so that a window on its way there is in one of them.
+            backlog: self.backlog(&health.key.feed()),
             queue: queue_status(&self.site.feeds, &declared, &health.key.feed()),
             dead_letters: queue_status(&self.site.feeds, &declared, &health.key.dead_feed()),
-            backlog: self.backlog(&health.key.feed()),
             ..health.status()
         };
         entries

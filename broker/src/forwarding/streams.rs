@@ -1,7 +1,7 @@
 //! Declares streams into the replicated state, and reports what they hold.
 
 use broker_admin_api::{
-    IntegrationKind, IntegrationStatus, StreamBacklog, StreamStatus,
+    IntegrationKind, IntegrationStatus, StreamBacklog, StreamGroupStatus, StreamStatus,
 };
 use broker_cluster::streams::Streams;
 use broker_config::stream_address::Start;
@@ -65,8 +65,25 @@ impl Integrations {
             newest_at: stats.oldest_id.map(|_| seconds(stats.bounds.last_id)),
             appended: stats.bounds.end,
             refused: stats.refused,
-            groups: Vec::new(),
+            groups: self.stream_groups(&spec.name),
         })
+    }
+
+    /// The groups of a stream, ordered by name.
+    pub(crate) fn stream_groups(&self, stream: &str) -> Vec<StreamGroupStatus> {
+        let sessions = self.site.meta.sessions();
+        let time_of = |offset| sessions.streams().id_near(stream, offset).map(seconds);
+        let groups = sessions.stream_groups(stream).into_iter().map(|group| StreamGroupStatus {
+            name: group.name,
+            declared: group.is_declared,
+            members: group.members,
+            lag: group.lag,
+            oldest_at: group.oldest_offset.and_then(time_of),
+            in_flight: group.in_flight,
+            given_up: group.given_up,
+            missed: group.missed,
+        });
+        groups.collect()
     }
 
     /// How far a feed is behind its stream; `None` if it has none.

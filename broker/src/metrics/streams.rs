@@ -21,6 +21,15 @@ impl Metrics {
         let all = Vec::from_iter(all.iter().filter_map(|s| Some((&*s.name, s.stream.as_ref()?))));
         contents(page, &all)?;
         groups(page, &all)?;
+        let readings = self.readings();
+        let engines = || readings.iter().map(|reading| &reading.engine);
+        let help = "Subscriptions that read a stream here.";
+        page.single(Gauge, "stream_readers", help, engines().map(|e| e.stream_readers).sum())?;
+        let sent = engines().map(|e| e.stream_messages_sent).sum();
+        page.single(Counter, "stream_messages_sent_total", "Messages that readers got.", sent)?;
+        let overtaken = engines().map(|e| e.stream_readers_overtaken).sum();
+        let help = "Times that retention overtook a reader.";
+        page.single(Counter, "stream_readers_overtaken_total", help, overtaken)?;
         let sessions = self.parts.meta.sessions();
         let help = "Chunks that this broker can't read.";
         page.single(Gauge, "stream_chunks_damaged", help, sessions.streams().damaged())?;

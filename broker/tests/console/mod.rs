@@ -6,6 +6,7 @@ mod login;
 mod messages;
 mod overview;
 mod rights;
+mod streams;
 mod timeline;
 mod trace;
 

@@ -6,6 +6,7 @@ mod databases;
 mod deaths;
 mod entries;
 mod faults;
+mod past;
 mod schemas;
 pub(crate) mod single;
 mod sparkplug;

@@ -133,7 +133,7 @@ impl<'a> Filler<'a> {
         let filled = self.commit(FeedFill { from: Some(from), to, missed, messages }).await;
         filled.map_err(|error| match error {
             FeedError::TooLarge => {
-                "the stream's next message is too long: raise the limit of packets".to_owned()
+                "the stream's next message is too long for the log: start after it".to_owned()
             }
             other => other.to_string(),
         })?;
