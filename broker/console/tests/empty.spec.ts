@@ -18,6 +18,8 @@ const SCREENS = {
   "/topics/delayed": "No delayed messages",
   "/topics/subscriptions": "No subscriptions",
   "/topics/groups": "No shared groups",
+  "/streams": "No streams",
+  "/stream?name=none": "There is no such stream",
   "/trace": "Name a client or a topic",
   "/explain": "Describe a message",
   "/rights/users": "No users yet",

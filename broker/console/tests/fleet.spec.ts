@@ -1,6 +1,17 @@
 // `make example-fleet`: every screen with a fleet's data, and the answers to "why?".
 
-import { button, card, expect, expectUsable, repeatUntil, rewrite, row, test, withCluster } from "./support/test";
+import {
+  answer,
+  button,
+  card,
+  expect,
+  expectUsable,
+  repeatUntil,
+  rewrite,
+  row,
+  test,
+  withCluster,
+} from "./support/test";
 
 const cluster = withCluster((cluster) => cluster.startExample());
 
@@ -21,9 +32,11 @@ const SCREENS: Record<string, string | RegExp> = {
   "/topics/retained": "sites/gdansk/charger/charger-gdansk-01/state",
   "/topics/subscriptions?topic=alerts/x": /cold-chain-archive\s*alerts\/#/,
   "/topics/groups": /3 of 3.*ingest-2/s,
+  "/streams": /cold-chain\s*Storing.*of 256 MiB/,
+  "/stream?name=cold-chain": /inspection\s*0\s*[1-9]/,
   "/trace?client=meter-lyon-07": /PUBLISH.*refused/,
   [`/explain?user=fridge-lyon-05&topic=${FRIDGE}&payload={"temperature_c":9}`]:
-    /may publish.*too-warm.*cold-chain-archive\s*queued/s,
+    /may publish.*stream cold-chain.*too-warm.*cold-chain-archive\s*queued/s,
   "/rights/users": /charger-gdansk-01.*operator/,
   "/rights/roles": "MqttAcl",
   "/rights/record?kind=user&name=control-room": /alerts\/#.*kind: MqttUser/s,
@@ -135,4 +148,40 @@ test("a revoked certificate's client is refused, and its timeline says why", asy
   await expect(card(page, "Timeline")).toContainText("revoked");
   await page.goto(`${cluster().url()}#/certificates/revoked`);
   await expect(row(page, "key compromise")).toBeVisible();
+});
+
+test("a stream is browsed by topic and time, and a link keeps its chart", async ({ page }) => {
+  await cluster().open(page, "/streams", "operator");
+  await page.getByRole("link", { name: "cold-chain" }).click();
+  const messages = card(page, "Messages");
+  await page.getByLabel("Topic filter").fill(FRIDGE);
+  await repeatUntil(() => button(page, "Show").click(), row(messages, FRIDGE));
+  await expect(messages.getByRole("row").filter({ hasNotText: FRIDGE })).toHaveCount(1);
+  await button(page, "temperature_c").click();
+  await expect(button(page, "temperature_c")).toBeFocused();
+  await page.reload();
+  await expect(page.getByRole("figure", { name: "payload.temperature_c" })).toContainText(/\d/);
+  await card(page, "Chart").evaluate((chart) => chart.scrollIntoView());
+  await expectUsable(page, "fleet-stream-chart");
+  await messages.getByRole("link", { name: FRIDGE }).first().click();
+  await expect(page.getByLabel("Payload", { exact: true })).toContainText(/"temperature_c": \d/);
+  await page.keyboard.press("Escape");
+  await page.getByLabel("Until").fill("2020-01-01 08:30");
+  await page.keyboard.press("Enter");
+  await expect(messages).toContainText("No messages");
+  await expect(page.getByLabel("Until")).toHaveValue("2020-01-01 08:30");
+  await page.getByLabel("From", { exact: true }).fill("yesterday");
+  await page.keyboard.press("Enter");
+  await expect(messages.getByRole("alert")).toContainText("first");
+});
+
+test("a viewer sees a stream without payloads, and only an operator rewinds its group", async ({ page }) => {
+  await cluster().open(page, "/stream?name=cold-chain", "viewer");
+  await repeatUntil(() => button(page, "Show").click(), row(card(page, "Messages"), "telemetry"));
+  await expect(card(page, "Chart")).toContainText("needs the role operator");
+  await expect(page.getByRole("main")).not.toContainText(/temperature_c|Rewind/);
+  await cluster().open(page, "/stream?name=cold-chain", "operator");
+  await button(row(page, "inspection"), "Rewind").click();
+  await answer(page, "Rewind", { "Go on from": "first" });
+  await expect(page.getByText(/The group has [1-9][\d,]* messages? to read/)).toBeVisible();
 });

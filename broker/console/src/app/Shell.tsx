@@ -23,7 +23,7 @@ export function Shell() {
   const section = SECTIONS.find(({ views }) => views.some((view) => view.path === path));
   const view = section?.views.find((view) => view.path === path);
   // The page of one thing starts anew for another, so no open dialog changes whom it acts on.
-  const key = view?.tab || path === "/" ? path : `${path}?${params}`;
+  const key = view?.tab || path === "/" ? path : `${path}?${view?.namedBy ? params.get(view.namedBy) : params}`;
   const main = useRef<HTMLElement>(null);
   const title = [section?.title, cluster.data?.cluster, "Dunlin"].filter(Boolean).join(" · ");
   useEffect(() => {

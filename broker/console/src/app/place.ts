@@ -2,7 +2,7 @@
 
 import { useEffect, useState } from "preact/hooks";
 
-type Params = Record<string, string | null | undefined>;
+export type Params = Record<string, string | null | undefined>;
 
 export interface Place {
   path: string;

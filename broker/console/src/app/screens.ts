@@ -20,6 +20,8 @@ import { Trial } from "../screens/rules/Trial";
 import { Draft } from "../screens/schemas/Draft";
 import { Schema } from "../screens/schemas/Schema";
 import { SchemaList } from "../screens/schemas/SchemaList";
+import { Stream } from "../screens/streams/Stream";
+import { StreamList } from "../screens/streams/StreamList";
 import { Messages } from "../screens/topics/Messages";
 import { Delayed, Retained } from "../screens/topics/Stored";
 import { SharedGroups, Subscriptions } from "../screens/topics/Subscriptions";
@@ -33,6 +35,8 @@ export interface View {
   path: string;
   /** Its tab. A view without one is the page of a single thing, and writes its own heading. */
   tab?: string;
+  /** The parameter that names that thing, if the page has others too. */
+  namedBy?: string;
   screen: FunctionComponent;
 }
 
@@ -67,6 +71,14 @@ export const SECTIONS: Section[] = [
       { path: "/topics/delayed", tab: "Delayed", screen: Delayed },
       { path: "/topics/subscriptions", tab: "Subscriptions", screen: Subscriptions },
       { path: "/topics/groups", tab: "Shared groups", screen: SharedGroups },
+    ],
+  },
+  {
+    title: "Streams",
+    icon: "waves",
+    views: [
+      { path: "/streams", tab: "Streams", screen: StreamList },
+      { path: "/stream", namedBy: "name", screen: Stream },
     ],
   },
   {

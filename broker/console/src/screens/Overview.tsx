@@ -43,6 +43,7 @@ function placeOf({ subject, name }: Schemas["Problem"]): string | undefined {
   }
   if (subject === "schema") return name ? href("/schema", { name }) : href("/schemas");
   if (subject === "extension") return name ? href("/extension", { name }) : href("/extensions");
+  if (subject === "stream") return href("/stream", { name });
   if (subject === "certificate") return href("/certificates");
   return subject === "clients" ? href("/clients", { order: "drops" }) : undefined;
 }

@@ -12,6 +12,9 @@ export function short(value: number): string {
   return compact.format(Math.abs(value) < 1 ? Number(value.toFixed(2)) : value);
 }
 
+/** Five significant digits, for a device's own numbers. */
+export const precise = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 5 }).format;
+
 export function plural(value: number, noun: string): string {
   return `${count(value)} ${noun}${value === 1 ? "" : "s"}`;
 }

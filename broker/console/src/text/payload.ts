@@ -71,14 +71,17 @@ export function hexDump(data: Uint8Array): string {
   return lines.join("\n");
 }
 
+/** Keys of objects and places in arrays. */
+export type Path = (string | number)[];
+
 /** The first numbers of a JSON payload, by their paths. A bare number has the path `value`. */
-export function numbersIn(data: Uint8Array): Map<string, number> {
+export function numbersIn(data: Uint8Array, nameOf = (path: Path) => path.join(".") || "value"): Map<string, number> {
   const found = new Map<string, number>();
-  const visit = (value: unknown, path: string[]) => {
+  const visit = (value: unknown, path: Path) => {
     if (found.size >= FIELDS_MAX || path.length > DEPTH_MAX) return;
-    if (typeof value === "number" && Number.isFinite(value)) found.set(path.join(".") || "value", value);
+    if (typeof value === "number" && Number.isFinite(value)) found.set(nameOf(path), value);
     if (typeof value !== "object" || value === null) return;
-    for (const [key, inner] of Object.entries(value)) visit(inner, [...path, key]);
+    for (const [key, inner] of Object.entries(value)) visit(inner, [...path, Array.isArray(value) ? Number(key) : key]);
   };
   visit(parsed(asText(data)), []);
   return found;

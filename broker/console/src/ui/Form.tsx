@@ -3,7 +3,7 @@
 import type { ComponentChildren } from "preact";
 import { useEffect, useId, useRef, useState } from "preact/hooks";
 import { changed, messageOf } from "../api/client";
-import { setParams, useParam, withParams } from "../app/place";
+import { type Params, setParams, useParam, withParams } from "../app/place";
 import { Notice } from "./States";
 import { Sentence } from "./Text";
 
@@ -52,6 +52,14 @@ export function Form({ run, foot, inline, children }: FormProps) {
   );
 }
 
+/** Shows the view with other parameters. */
+export function ask(params: Params): void {
+  const asked = withParams(params);
+  // The same question may have another answer by now.
+  if (asked === withParams({})) changed();
+  else location.assign(asked);
+}
+
 /** A form whose fields become parameters of the view's URL. */
 export function Question({
   names,
@@ -62,14 +70,9 @@ export function Question({
   submit: string;
   children: ComponentChildren;
 }) {
-  const ask = (values: Values) => {
-    const asked = withParams(Object.fromEntries(names.map((name) => [name, values(name)])));
-    // The same question may have another answer by now.
-    if (asked === withParams({})) changed();
-    else location.assign(asked);
-  };
+  const run = (values: Values) => ask(Object.fromEntries(names.map((name) => [name, values(name)])));
   return (
-    <Form key={location.hash} inline run={ask} foot={<Submit>{submit}</Submit>}>
+    <Form key={location.hash} inline run={run} foot={<Submit>{submit}</Submit>}>
       {children}
     </Form>
   );

@@ -48,7 +48,7 @@ export function Integration() {
 }
 
 function Numbers({ status }: { status: Schemas["IntegrationStatus"] }) {
-  const { counts, queue, problem, last_error: error } = status;
+  const { counts, queue, backlog, problem, last_error: error } = status;
   const figures = {
     ...(status.kind !== "sink" && { Received: count(counts.received) }),
     ...(status.kind === "rule" && { Matched: count(counts.matched) }),
@@ -56,6 +56,9 @@ function Numbers({ status }: { status: Schemas["IntegrationStatus"] }) {
     Retries: count(counts.retries),
     Failed: <Count value={counts.failed} tone="warn" />,
     ...(queue && { Waiting: count(queue.messages), Lag: lagOf(status) }),
+    ...(backlog && {
+      "Left in its stream": <a href={href("/stream", { name: backlog.stream })}>{count(backlog.lag)}</a>,
+    }),
   };
   return (
     <>

@@ -59,7 +59,7 @@ export function Integrations() {
               {
                 title: "Waiting",
                 kind: "number",
-                cell: ({ queue }) => (queue ? <Count value={queue.messages} /> : "–"),
+                cell: ({ queue, backlog }) => (queue ? <Count value={queue.messages + (backlog?.lag ?? 0)} /> : "–"),
               },
               { title: "Lag", kind: "number", cell: lagOf },
               {

@@ -4,7 +4,7 @@ import { useState } from "preact/hooks";
 import { post, type Schemas } from "../../api/client";
 import { useLive } from "../../api/query";
 import { href, setParams, useParam } from "../../app/place";
-import { duration, visible } from "../../text/format";
+import { duration, precise, visible } from "../../text/format";
 import { fromBase64, fromHex, numbersIn, toBase64 } from "../../text/payload";
 import { Dialog, tell } from "../../ui/Action";
 import { Chart } from "../../ui/Chart";
@@ -18,7 +18,6 @@ import { ClientLink, Name, Time } from "../../ui/Text";
 type Message = Schemas["WatchedMessage"];
 
 const CHART_POINTS_MAX = 200;
-const precise = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 5 });
 
 export function useWatch(filter: string) {
   return useLive(
@@ -147,7 +146,7 @@ export function NumberChart({ messages }: { messages: Message[] }) {
         title={field.slice(0, 40)}
         times={recent.map(({ at_ms }) => at_ms / 1000)}
         lines={{ "": numbers.map((found) => found.get(field) ?? null) }}
-        format={precise.format}
+        format={precise}
         isFree
       />
     </>

@@ -19,11 +19,13 @@ type Way = Schemas["GatheredMessageWay"];
 const TONES: Record<Schemas["WayOutcome"] | Schemas["WayIntegrationOutcome"], Tone> = {
   delivered: "good",
   matched: "good",
+  stored: "good",
   queued: "info",
   not_matched: "plain",
   dropped: "warn",
   denied: "bad",
   failed: "bad",
+  refused: "bad",
 };
 
 const RETAINED: Record<Schemas["WayRetained"], string> = {
@@ -143,7 +145,11 @@ function Steps({ way }: { way: Way }) {
             tone={TONES[outcome]}
             title={
               <>
-                The {kind} <a href={href("/integration", { kind, name })}>{name}</a> reads its topic
+                The {kind}{" "}
+                <a href={kind === "stream" ? href("/stream", { name }) : href("/integration", { kind, name })}>
+                  {name}
+                </a>{" "}
+                reads its topic
               </>
             }
             why={why}

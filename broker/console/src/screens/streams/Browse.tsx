@@ -1,0 +1,141 @@
+// A stream's messages by time and topic. Each read of payloads is audited, so nothing here polls.
+
+import { post, type Schemas } from "../../api/client";
+import { usePages, useQuery } from "../../api/query";
+import { setParams, useParam, withParams } from "../../app/place";
+import { useMay } from "../../app/session";
+import { bytes, stamp } from "../../text/format";
+import { Dialog } from "../../ui/Action";
+import { ask, Choice, Field, Form, Submit, type Values } from "../../ui/Form";
+import { Card } from "../../ui/Layout";
+import { PayloadLine } from "../../ui/Payload";
+import { Empty, Loaded, NeedsRole } from "../../ui/States";
+import { Table } from "../../ui/Table";
+import { ClientLink, Name, Time } from "../../ui/Text";
+import { Content } from "../topics/Messages";
+import { type Selection, Series } from "./Series";
+import { START_FORMS, toStart, toTyped } from "./start";
+
+const PAGE = { limit: 25, payload_bytes_max: 16_384 };
+const OPENED_BYTES_MAX = 1 << 20;
+const RANGES = [
+  ["-1m", "1m"],
+  ["-15m", "15m"],
+  ["-1h", "1h"],
+  ["-24h", "24h"],
+  ["", "All"],
+] as const;
+
+export function Browse({ name }: { name: string }) {
+  const selection = {
+    name,
+    start: useParam("start") || null,
+    end: useParam("end") || null,
+    filter: useParam("filter") || null,
+  };
+  const open = useParam("open");
+  const pages = usePages(
+    (next?: string) => post("/v1/streams/read", { ...selection, ...PAGE, start: next ?? selection.start }),
+    (page) => page.more && page.next,
+    selection,
+  );
+  return (
+    <>
+      <Selector {...selection} />
+      <Card title="Chart">
+        <NeedsRole least="operator" what="A number from payloads">
+          <Series selection={selection} samples={pages.data?.messages ?? []} />
+        </NeedsRole>
+      </Card>
+      <Card title="Messages">
+        <Loaded query={pages}>{(page) => <Rows {...page} />}</Loaded>
+      </Card>
+      {open && (
+        <Dialog title={`Message ${Number(open)}`} close={() => setParams({ open: null })}>
+          <NeedsRole least="operator" what="A payload">
+            <Opened name={name} id={Number(open)} />
+          </NeedsRole>
+        </Dialog>
+      )}
+    </>
+  );
+}
+
+function Selector({ start, end, filter }: Selection) {
+  const show = (form: Values) =>
+    ask({ start: toStart(form("start")), end: toStart(form("end")), filter: form("filter") });
+  const ranges = (
+    <Choice<string>
+      label="Range"
+      options={RANGES}
+      value={end ? "other" : (start ?? "")}
+      choose={(start) => ask({ start, end: null })}
+    />
+  );
+  return (
+    <Card title="Time and topic" tools={ranges}>
+      <Form key={JSON.stringify([start, end, filter])} inline run={show}>
+        <Field label="From" name="start" initial={toTyped(start ?? "")} placeholder="first" />
+        <Field label="Until" name="end" initial={toTyped(end ?? "")} placeholder="the newest" />
+        <Field label="Topic filter" name="filter" initial={filter} placeholder="#" />
+        <Submit>Show</Submit>
+        <small class="whole">{START_FORMS}</small>
+      </Form>
+    </Card>
+  );
+}
+
+function Rows({ messages, more, next }: Schemas["StreamPage"]) {
+  const empty = more ? (
+    <Empty title="No match so far">The search has reached {stamp(Number(next) / 1000)}. The next page goes on.</Empty>
+  ) : (
+    <Empty title="No messages">The stream has none of this time and topic.</Empty>
+  );
+  const mayLook = useMay("operator");
+  return (
+    <Table
+      label="Messages"
+      rows={messages}
+      id={(row) => row.id}
+      empty={empty}
+      columns={[
+        { title: "Time", cell: ({ id }) => <Time ms={id / 1000} form="full" /> },
+        {
+          title: "Topic",
+          cell: ({ id, topic }) => (
+            <a href={withParams({ open: String(id) })}>
+              <Name text={topic} />
+            </a>
+          ),
+        },
+        { title: "Publisher", minor: true, cell: (row) => <ClientLink id={row.client_id} /> },
+        { title: "Size", kind: "number", minor: true, cell: (row) => bytes(row.payload_bytes) },
+        mayLook && {
+          title: "Payload",
+          minor: true,
+          cell: ({ payload }) => payload && <PayloadLine payload={payload} />,
+        },
+      ]}
+    />
+  );
+}
+
+function Opened({ name, id }: { name: string; id: number }) {
+  const request = { name, start: String(id - 1), end: String(id), payload_bytes_max: OPENED_BYTES_MAX };
+  return (
+    <Loaded query={useQuery(() => post("/v1/streams/read", request), request)}>
+      {({ messages: [message] }) =>
+        message?.payload ? (
+          <Content
+            {...message}
+            payload={message.payload}
+            publisher={message.client_id}
+            user_properties={message.user_properties.map(({ name, value }) => [name, value])}
+          />
+        ) : (
+          <Empty title="The message is gone" />
+        )
+      }
+    </Loaded>
+  );
+}

@@ -1,0 +1,84 @@
+// One number of a stream's payloads over time. The broker sums it up, so a long range is a short answer.
+
+import { post, type Schemas } from "../../api/client";
+import { useQuery } from "../../api/query";
+import { useParam } from "../../app/place";
+import { micros, plural, precise, visible } from "../../text/format";
+import { fromBase64, numbersIn, type Path } from "../../text/payload";
+import { Chart } from "../../ui/Chart";
+import { ask, Choice, Field, Question } from "../../ui/Form";
+import { Empty, Loaded, Notice } from "../../ui/States";
+
+export type Selection = Pick<Schemas["StreamQuery"], "name" | "start" | "end" | "filter">;
+
+const OFFERED_MAX = 12;
+
+/** A path in the SQL of rules, whose arrays begin at 1. */
+function expressionOf(path: Path): string {
+  const steps = path.map((step) => {
+    if (typeof step === "number") return `[${step + 1}]`;
+    return /^[a-z_]\w*$/i.test(step) ? `.${step}` : `.'${step.replaceAll("'", "''")}'`;
+  });
+  return `payload${steps.join("")}`;
+}
+
+/** It offers the numbers that the `samples` have. */
+export function Series({ selection, samples }: { selection: Selection; samples: Schemas["StreamMessage"][] }) {
+  const value = useParam("value");
+  const found = samples.flatMap(({ payload }) => [
+    ...numbersIn(fromBase64(payload?.base64 ?? ""), expressionOf).keys(),
+  ]);
+  const offered = [...new Set(found)].slice(0, OFFERED_MAX);
+  const options = offered.map((one) => [one, visible(one.replace("payload.", "").slice(0, 40))] as const);
+  return (
+    <>
+      <Question names={["value"]} submit="Chart">
+        <Field label="Number, in the SQL of rules" name="value" initial={value} placeholder="payload.temperature" />
+      </Question>
+      {options.length > 0 && (
+        <div class="padded">
+          <Choice label="Number to chart" options={options} value={value} choose={(value) => ask({ value })} />
+        </div>
+      )}
+      {value && <Lines request={{ ...selection, value }} />}
+    </>
+  );
+}
+
+function Lines({ request }: { request: Schemas["StreamSeriesQuery"] }) {
+  return (
+    <Loaded query={useQuery(() => post("/v1/streams/series", request), request)}>
+      {({ points, step_ms, skipped, sampled }) => {
+        const line = (of: "mean" | "min" | "max") => points.map((point) => point[of]);
+        const isSpread = points.some(({ min, max }) => min < max);
+        const numbers = points.reduce((sum, { count }) => sum + count, 0);
+        const without = skipped > 0 && `${plural(skipped, "message")} gave no number.`;
+        return (
+          <>
+            {sampled && (
+              <Notice tone="info">
+                Only the first messages of each interval count, so a peak may be missing. A shorter range has them all.
+              </Notice>
+            )}
+            {numbers === 0 ? (
+              <Empty title="No numbers">{without || "No message matches this time and topic."}</Empty>
+            ) : (
+              <>
+                <Chart
+                  title={request.value.slice(0, 40)}
+                  times={points.map(({ at_ms }) => at_ms / 1000)}
+                  lines={isSpread ? { mean: line("mean"), max: line("max"), min: line("min") } : { "": line("mean") }}
+                  format={precise}
+                  isFree
+                />
+                <p class="padded faint">
+                  {plural(numbers, "number")} in intervals of {micros(step_ms * 1000)}. {without}
+                </p>
+              </>
+            )}
+          </>
+        );
+      }}
+    </Loaded>
+  );
+}

@@ -1,0 +1,155 @@
+// One stream: its size, its groups and its messages.
+
+import { post, type Schemas } from "../../api/client";
+import { useParam } from "../../app/place";
+import { bytes, count, duration, plural } from "../../text/format";
+import { FormAction } from "../../ui/Action";
+import { Field } from "../../ui/Form";
+import { Card, Facts, Figures, Heading } from "../../ui/Layout";
+import { Empty, Loaded, Notice } from "../../ui/States";
+import { Table } from "../../ui/Table";
+import { Count, Name, Sentence, Time } from "../../ui/Text";
+import { delayOf } from "../clients/Clients";
+import { Browse } from "./Browse";
+import { State, useStreams } from "./StreamList";
+import { START_FORMS, toStart } from "./start";
+
+type Contents = Schemas["StreamStatus"];
+
+export function Stream() {
+  const name = useParam("name");
+  const all = useStreams();
+  const status = all.data?.streams.find((one) => one.name === name);
+  return (
+    <>
+      <Heading title={<Name text={name} />} above={["/streams", "Streams"]} badges={status && <State of={status} />} />
+      {status?.problem && (
+        <Notice tone="bad">
+          <Sentence text={status.problem} />
+        </Notice>
+      )}
+      <Loaded query={all}>
+        {() =>
+          status?.stream ? (
+            <>
+              <Numbers stream={status.stream} />
+              <Groups name={name} groups={status.stream.groups} />
+              <Browse name={name} />
+              <Definition name={name} stream={status.stream} />
+            </>
+          ) : (
+            <Empty title="There is no such stream">It was deleted, or it is not in force yet.</Empty>
+          )
+        }
+      </Loaded>
+    </>
+  );
+}
+
+function Numbers({ stream }: { stream: Contents }) {
+  const figures = {
+    Messages: count(stream.messages),
+    Size: bytes(stream.bytes),
+    Oldest: <Time seconds={stream.oldest_at} />,
+    Newest: <Time seconds={stream.newest_at} />,
+    Refused: <Count value={stream.refused} tone="warn" />,
+  };
+  return (
+    <>
+      {stream.refusing && <Notice tone="bad">It refuses publishers. Give it more bytes, or a shorter age.</Notice>}
+      <Figures figures={figures} />
+    </>
+  );
+}
+
+function Definition({ name, stream }: { name: string; stream: Contents }) {
+  const age = stream.age_seconds_max;
+  return (
+    <Card title="Definition">
+      <Facts
+        rows={{
+          Topics: stream.topics.map((topic) => (
+            <div key={topic}>
+              <Name text={topic} />
+            </div>
+          )),
+          Retention: bytes(stream.bytes_max) + (age ? `, ${duration(age)}` : ""),
+          "When full": stream.refuses_when_full ? "refuses new messages" : "drops the oldest messages",
+          "Clients read": <code>$stream/{name}/@first/#</code>,
+        }}
+      />
+    </Card>
+  );
+}
+
+function Groups({ name, groups }: { name: string; groups: Contents["groups"] }) {
+  return (
+    <Card title="Groups">
+      <Table
+        label="Groups"
+        rows={groups}
+        id={(row) => row.name}
+        empty={
+          <Empty title="No groups">
+            Subscribers of <code>$share/GROUP/$stream/{name}/#</code> share the work and one position.
+          </Empty>
+        }
+        columns={[
+          { title: "Name", cell: (row) => <Name text={row.name} /> },
+          { title: "Members", kind: "number", minor: true, cell: (row) => <Count value={row.members} /> },
+          { title: "Lag", kind: "number", cell: (row) => <Count value={row.lag} /> },
+          { title: "Delay", kind: "number", cell: (row) => delayOf({ waiting_since: row.oldest_at }) },
+          { title: "In flight", kind: "number", minor: true, cell: (row) => <Count value={row.in_flight} /> },
+          { title: "Given up", kind: "number", minor: true, cell: (row) => <Count value={row.given_up} tone="warn" /> },
+          { title: "Missed", kind: "number", minor: true, cell: (row) => <Count value={row.missed} tone="bad" /> },
+          {
+            title: "Actions",
+            kind: "tools",
+            cell: (row) => (
+              <>
+                {!row.declared && <Delete name={name} group={row.name} />} <Rewind name={name} group={row.name} />
+              </>
+            ),
+          },
+        ]}
+      />
+    </Card>
+  );
+}
+
+function Rewind({ name, group }: Schemas["StreamGroupRequest"]) {
+  return (
+    <FormAction
+      label="Rewind"
+      least="operator"
+      submit="Rewind"
+      run={(form) => post("/v1/streams/groups/rewind", { name, group, start: toStart(form("start")) })}
+      done={({ lag }) => `The group has ${plural(lag, "message")} to read.`}
+    >
+      <p>
+        The group <Name text={group} /> goes on from another place. An earlier place repeats messages, and a later one
+        skips them.
+      </p>
+      <Field label="Go on from" name="start" hint={START_FORMS} required />
+    </FormAction>
+  );
+}
+
+function Delete({ name, group }: Schemas["StreamGroupRequest"]) {
+  return (
+    <FormAction
+      label="Delete the group"
+      icon="bin"
+      least="administrator"
+      danger
+      submit="Delete"
+      run={() => post("/v1/streams/groups/delete", { name, group })}
+      done={({ deleted }) => (deleted ? "The group is deleted." : "The group was gone already.")}
+    >
+      <p>
+        The group <Name text={group} /> loses its position, and its members are disconnected. The stream keeps its
+        messages.
+      </p>
+    </FormAction>
+  );
+}

@@ -1,0 +1,9 @@
+# Keeps the fridges' readings. Nobody reads for the group, so its lag grows.
+apiVersion: mqtt.dunlin.io/v1alpha1
+kind: MqttStream
+metadata: {name: cold-chain}
+spec:
+  clusterRef: {name: fleet}
+  topics: ["sites/+/fridge/+/telemetry"]
+  retention: {age: 24h, bytes: 256Mi}
+  groups: [{name: inspection, start: first}]
