@@ -47,9 +47,10 @@ fn main() -> anyhow::Result<()> {
     }
 }
 
-/// The repository's top folder.
+/// The repository's top folder. `cargo run` names the working tree, which may share its build with
+/// another.
 fn root() -> anyhow::Result<PathBuf> {
-    let root =
-        Path::new(env!("CARGO_MANIFEST_DIR")).parent().context("xtask lies below the root")?;
+    let own = std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or(env!("CARGO_MANIFEST_DIR").into());
+    let root = Path::new(&own).parent().context("xtask lies below the root")?;
     Ok(root.to_owned())
 }
