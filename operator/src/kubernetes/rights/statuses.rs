@@ -38,7 +38,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(2);
 pub(crate) struct Objects {
     pub(crate) users: Vec<Arc<MqttUser>>,
     pub(crate) acls: Vec<Arc<MqttAcl>>,
-    /// `None` while they can't be listed.
+    /// `None` until the list of each kind was tried.
     pub(crate) integrations: Option<Vec<Object>>,
     /// The declared kinds that can't be listed, as when a CRD is missing.
     pub(crate) unlisted: Vec<&'static str>,
