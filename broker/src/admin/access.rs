@@ -9,10 +9,11 @@ use broker_admin_api::{
     AccessAction, AccessDecision, AccessRequest, EffectiveRequest, EffectiveRights,
     OutsideIdentity, Reason, path,
 };
+use broker_config::stream_address::{Start, StreamAddress};
 use broker_core::topic::{LEVELS_MAX, TopicFilter, TopicName};
 use broker_logins::{Identity, Question, User};
 use broker_policy::outside::OutsideUser;
-use broker_policy::{Action, Because, Explanation, Policy, RecordKey};
+use broker_policy::{Action, Authorizer, Because, Explanation, Policy, RecordKey};
 
 use super::AdminContext;
 use super::refusal::Refusal;
@@ -47,7 +48,9 @@ async fn explain(
     let policy = context.records.current();
     let Login { username, refusal, identity } =
         login(&context, &policy, username, &client_id, assume).await?;
-    let explanation = policy.authorizer(username.as_deref(), &client_id).explain(action, &topic);
+    let has_streams = !context.meta.sessions().streams().is_empty();
+    let explanation =
+        decide(&policy.authorizer(username.as_deref(), &client_id), action, &topic, has_streams)?;
     let source = match &explanation.because {
         Because::Acl { role, .. } | Because::WildcardSubscription { role } => {
             let key = RecordKey::role(role);
@@ -57,6 +60,27 @@ async fn explain(
     };
     let (revision, sentence) = (policy.revision().to_string(), explanation.to_string());
     Ok(Json(AccessDecision { revision, refusal, explanation, identity, sentence, source }))
+}
+
+/// The address of a stream is decided by the filter in it. A start in the past or a group needs the
+/// right to replay too.
+fn decide(
+    rights: &Authorizer,
+    action: Action,
+    topic: &str,
+    has_streams: bool,
+) -> Result<Explanation, Refusal> {
+    let is_address = !matches!(action, Action::Publish | Action::Receive)
+        && (has_streams || StreamAddress::has_start(topic));
+    let Some(address) = StreamAddress::parse(topic).filter(|_| is_address) else {
+        return Ok(rights.explain(action, topic));
+    };
+    let address = address.map_err(|why| Refusal::new(Reason::InvalidField, why.to_string()))?;
+    let is_past = address.group.is_some() || address.start.is_some_and(|start| start != Start::New);
+    let is_denied = |action| !rights.allows(action, address.filter);
+    let lacks_replay =
+        action == Action::Subscribe && is_past && !is_denied(action) && is_denied(Action::Replay);
+    Ok(rights.explain(if lacks_replay { Action::Replay } else { action }, address.filter))
 }
 
 async fn effective(

@@ -264,3 +264,30 @@ fn definitions_and_trials_show_no_secret_and_reading_dead_letters_is_audited() {
     lone.ok(path::DEAD_LETTERS_LIST, &json!({"name": "hot"}));
     lone.broker.log("read the dead letters of the rule hot");
 }
+
+#[test]
+fn the_console_gives_replay_and_explains_the_address_of_a_stream_by_its_filter() {
+    let broker = &Broker::cluster(1)[0];
+    broker.until_feature_level(8);
+    let ok = |path: &str, body: Value| {
+        let (code, text) = broker.call("POST", path, &body.to_string());
+        assert_eq!(code, 200, "{text}");
+        serde_json::from_str::<Value>(&text).unwrap()
+    };
+    ok(path::RIGHTS_ROLES, role("live", "subscribe", "plant/#"));
+    ok(path::RIGHTS_ROLES, role("past", "replay", "+/rpm"));
+    let valve = json!({"name": "valve", "roles": [{"name": "live"}, {"name": "past"}]});
+    ok(path::RIGHTS_USERS, json!({"user": valve, "password": {"set": "secret"}}));
+    for (action, topic, expected) in [
+        ("replay", "plant/rpm", "allowed by role past"),
+        ("subscribe", "$stream/s/@first/plant/rpm", "allowed by role live"),
+        ("subscribe", "$stream/s/@new/plant/#", "allowed by role live"),
+        ("subscribe", "$stream/s/@first/plant/#", "denied: no acl about replay"),
+        ("subscribe", "$stream/s/@first/other/rpm", "denied by default access: subscribe"),
+    ] {
+        let asked =
+            json!({"username": "valve", "client_id": "v", "action": action, "topic": topic});
+        let sentence = ok(path::POLICY_EXPLAIN, asked)["sentence"].take();
+        assert!(sentence.as_str().unwrap().starts_with(expected), "{topic}: {sentence}");
+    }
+}
