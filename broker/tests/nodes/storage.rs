@@ -326,6 +326,27 @@ async fn entries_are_read_where_they_lie_until_they_are_purged() {
 }
 
 #[tokio::test]
+async fn an_entry_waits_for_the_removal_of_one_purged_segment_and_the_others_go_afterwards() {
+    let directory = tempfile::tempdir().unwrap();
+    let (writer, _, _) = open(directory.path());
+    for index in 1..=4 {
+        let large = LogRecord { payload: Bytes::from(vec![7; 5 << 20]), ..entry(index) };
+        writer.append_durably(vec![large]).await.unwrap();
+    }
+    let purged = segments(directory.path())[..3].to_vec();
+    let left = move || purged.iter().filter(|path| path.exists()).count();
+    let ((sender, seen), count, next) = (std::sync::mpsc::channel(), left.clone(), writer.clone());
+    let append_next = Box::new(move |_| {
+        let tell = Box::new(move |_| sender.send(count()).unwrap());
+        futures::FutureExt::now_or_never(next.append(vec![entry(5)], tell)).unwrap().unwrap();
+    });
+    writer.append(vec![purge(3)], append_next).await.unwrap();
+    assert_eq!(seen.recv(), Ok(2));
+    writer.close();
+    assert_eq!(left(), 0);
+}
+
+#[tokio::test]
 async fn a_log_that_was_purged_again_and_again_is_read_from_the_first_segment_that_is_left() {
     let directory = tempfile::tempdir().unwrap();
     let (writer, _, _) = open(directory.path());

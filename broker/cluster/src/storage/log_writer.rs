@@ -318,6 +318,7 @@ fn write(
                 return Ok(bytes);
             }
             Err(WriteError::Failed(error)) => return Err(error),
+            Err(WriteError::Full(_)) if file.remove_one_purged()? => {}
             Err(WriteError::Full(error)) => {
                 watch.look_while_full(&shared.space);
                 if shared.pause() {
@@ -341,6 +342,9 @@ fn run(shared: &Shared, mut file: SegmentFile, mut watch: SpaceWatch) {
             }
             Err(error) => return fail(shared, &error, completions),
         }
+        if let Err(error) = remove_purged(shared, &mut file) {
+            return fail(shared, &error, Vec::new());
+        }
         watch.look(&shared.space, file.spare_bytes());
         match file.prepare() {
             Ok(()) => {}
@@ -348,6 +352,12 @@ fn run(shared: &Shared, mut file: SegmentFile, mut watch: SpaceWatch) {
             Err(WriteError::Failed(error)) => return fail(shared, &error, Vec::new()),
         }
     }
+}
+
+/// Removes one purged segment, and further ones until somebody waits for the next batch.
+fn remove_purged(shared: &Shared, file: &mut SegmentFile) -> io::Result<()> {
+    while file.remove_one_purged()? && shared.lock().completions.is_empty() {}
+    Ok(())
 }
 
 /// A failed fsync may have dropped the pages it could not write: trying again would report

@@ -1,7 +1,7 @@
 //! The log's segments as the writer sees them: where the next frame goes, and which segments can
 //! go. IO.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -114,6 +114,8 @@ struct Active {
 pub(super) struct SegmentFile {
     directory: PathBuf,
     segments: BTreeMap<u64, BTreeMap<GroupId, u64>>,
+    /// Segments whose purge is on the disk, and whose files are still there. The oldest is first.
+    purged: VecDeque<u64>,
     hard_states: BTreeMap<GroupId, HardState>,
     batch: u64,
     /// The moving average of the batches' sizes.
@@ -138,6 +140,7 @@ impl SegmentFile {
         Ok(Self {
             directory: directory.to_owned(),
             segments: std::mem::take(&mut recovery.segments),
+            purged: VecDeque::new(),
             hard_states: groups.map(|(group, g)| (*group, HardState::of(g))).collect(),
             batch: recovery.last_batch,
             batch_bytes: 0,
@@ -154,6 +157,7 @@ impl SegmentFile {
         Self {
             directory: PathBuf::new(),
             segments: BTreeMap::new(),
+            purged: VecDeque::new(),
             hard_states: BTreeMap::new(),
             batch: 0,
             batch_bytes: 0,
@@ -211,7 +215,7 @@ impl SegmentFile {
         self.active = Some(active);
         let written = written?;
         if records.iter().any(|record| record.kind == RecordKind::Purge) {
-            self.remove_purged_segments().map_err(WriteError::Failed)?;
+            self.retire_purged();
         }
         Ok(written)
     }
@@ -270,12 +274,9 @@ impl SegmentFile {
         Ok(())
     }
 
-    /// Removes the oldest segments while all their entries are purged. The active one stays.
-    fn remove_purged_segments(&mut self) -> io::Result<()> {
-        let Some(active) = self.active.as_ref().map(|active| active.sequence) else {
-            return Ok(());
-        };
-        let mut has_removed = false;
+    /// Gives up the oldest segments while all their entries are purged. The active one stays.
+    fn retire_purged(&mut self) {
+        let Some(active) = self.active.as_ref().map(|active| active.sequence) else { return };
         while let Some((&sequence, highest)) = self.segments.first_key_value() {
             let is_purged = highest.iter().all(|(group, highest)| {
                 let purged = self.hard_states.get(group).and_then(|hard| hard.purged.as_ref());
@@ -284,13 +285,18 @@ impl SegmentFile {
             if sequence == active || !is_purged {
                 break;
             }
-            fs::remove_file(segment_path(&self.directory, sequence))?;
             self.segments.remove(&sequence);
-            has_removed = true;
+            self.purged.push_back(sequence);
         }
-        if has_removed {
-            sync_parent(&segment_path(&self.directory, active))?;
-        }
-        Ok(())
+    }
+
+    /// Removes the file of the oldest purged segment, and says whether there was one. That takes a disk
+    /// some milliseconds, and a purge may cover hundreds of them.
+    pub(super) fn remove_one_purged(&mut self) -> io::Result<bool> {
+        let Some(sequence) = self.purged.pop_front() else { return Ok(false) };
+        let path = segment_path(&self.directory, sequence);
+        fs::remove_file(&path)?;
+        sync_parent(&path)?;
+        Ok(true)
     }
 }

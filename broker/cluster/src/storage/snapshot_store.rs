@@ -4,10 +4,11 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Instant;
 
 use broker_core::stored::{FileRange, ReadAt};
 use bytes::{Buf, Bytes};
@@ -95,12 +96,15 @@ impl SnapshotStore {
 
     /// The group's snapshot; `None` when there has been none. Reads all of it. Blocks.
     ///
+    /// Call it once, at the start. A replaced file is emptied when its content is dropped.
+    ///
     /// # Errors
     /// `Io`, `Damaged`, `Newer`.
     pub fn read(&self, group: GroupId) -> Result<Option<SnapshotFile>, SnapshotError> {
         let path = self.path(group);
         // A killed process may have left its last rename unsynced, and segments are about to go.
-        match File::open(&path).and_then(|file| sync_parent(&path).map(|()| file)) {
+        let opened = OpenOptions::new().read(true).write(true).open(&path);
+        match opened.and_then(|file| sync_parent(&path).map(|()| file)) {
             Ok(file) => check(file, path).map(Some),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(source) => Err(SnapshotError::Io { path, source }),
@@ -159,7 +163,11 @@ impl NewSnapshot for SnapshotWriter {
         let Self { pending, file, start, .. } = *self;
         let path = || pending.unfinished.clone();
         written.map_err(|source| SnapshotError::Io { path: path(), source })?;
-        let range = FileRange::new(Arc::new(Readable(Some(file))), start, content_bytes);
+        let range = FileRange::new(
+            Arc::new(Readable { file: Some(file), path: path() }),
+            start,
+            content_bytes,
+        );
         Ok(SnapshotContent::new(range, Arc::new(pending)))
     }
 }
@@ -196,11 +204,14 @@ impl Drop for Pending {
 
 /// A snapshot's file for as long as messages are read from it, though another may have its place.
 #[derive(Debug)]
-struct Readable(Option<File>);
+struct Readable {
+    file: Option<File>,
+    path: PathBuf,
+}
 
 impl ReadAt for Readable {
     fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
-        let file = self.0.as_ref().ok_or(io::ErrorKind::NotFound)?;
+        let file = self.file.as_ref().ok_or(io::ErrorKind::NotFound)?;
         FileExt::read_exact_at(file, buffer, offset)
     }
 }
@@ -208,9 +219,29 @@ impl ReadAt for Readable {
 impl Drop for Readable {
     fn drop(&mut self) {
         // A disk may take its time to free the blocks, and this may be the cluster thread.
-        let file = self.0.take();
-        let _ = std::thread::Builder::new().name("discard".to_owned()).spawn(move || drop(file));
+        let (file, path) = (self.file.take(), std::mem::take(&mut self.path));
+        let discard = move || file.map(|file| free_in_steps(&file, &path));
+        let _ = std::thread::Builder::new().name("discard".to_owned()).spawn(discard);
     }
+}
+
+/// Shrinks a file that has lost its last name. Freeing all its blocks at once would hold up the log's
+/// syncs on a disk that discards them. After an error, closing the file frees the rest.
+fn free_in_steps(file: &File, path: &Path) -> io::Result<()> {
+    let metadata = file.metadata()?;
+    if metadata.nlink() > 0 || metadata.len() <= SYNC_BYTES {
+        return Ok(());
+    }
+    // A crash must not bring the name back.
+    sync_parent(path)?;
+    for steps_left in (1..metadata.len().div_ceil(SYNC_BYTES)).rev() {
+        let began = Instant::now();
+        file.set_len(steps_left * SYNC_BYTES)?;
+        file.sync_all()?;
+        // The log has the disk for half of the time.
+        std::thread::sleep(began.elapsed());
+    }
+    Ok(())
 }
 
 /// Reads the file from beginning to end.
@@ -219,7 +250,7 @@ fn check(file: File, path: PathBuf) -> Result<SnapshotFile, SnapshotError> {
     let damaged = || SnapshotError::Damaged { path: path.clone() };
     let bytes = file.metadata().map_err(failed)?.len();
     let end = bytes.checked_sub(4).ok_or_else(damaged)?;
-    let file = Readable(Some(file));
+    let file = Readable { file: Some(file), path: path.clone() };
     let mut header = [0; HEADER_BYTES];
     if end < HEADER_BYTES as u64 {
         return Err(damaged());

@@ -76,3 +76,17 @@ fn what_is_not_finished_or_not_wanted_leaves_nothing_behind() {
     assert_eq!(names(directory.path()), [""; 0]);
     assert!(read(&store).is_none());
 }
+
+#[test]
+fn only_a_file_without_a_name_is_shrunk() {
+    let directory = tempfile::tempdir().unwrap();
+    let (path, link) = (directory.path().join("snapshot"), directory.path().join("link"));
+    let file = File::create(&path).unwrap();
+    file.set_len(3 * SYNC_BYTES).unwrap();
+    fs::hard_link(&path, &link).unwrap();
+    for (name, steps_left) in [(&path, 3), (&link, 1)] {
+        fs::remove_file(name).unwrap();
+        free_in_steps(&file, &path).unwrap();
+        assert_eq!(file.metadata().unwrap().len(), steps_left * SYNC_BYTES);
+    }
+}
