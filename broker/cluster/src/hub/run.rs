@@ -71,7 +71,7 @@ pub(super) fn start<E: Environment>(parts: HubParts<E>) -> Hub<E> {
     let task = HubTask {
         core,
         clock: parts.clock,
-        meta: parts.meta,
+        meta: Arc::new(parts.meta),
         has_cluster: parts.has_cluster,
         queue: parts.queue,
         gate: parts.gate,
@@ -94,7 +94,8 @@ pub(super) fn start<E: Environment>(parts: HubParts<E>) -> Hub<E> {
 struct HubTask<E: Environment> {
     core: Arc<Mutex<Core<E>>>,
     clock: E::Clock,
-    meta: MetaGroup<E>,
+    /// Each proposal holds it, and a copy of the handle itself has dozens of parts.
+    meta: Arc<MetaGroup<E>>,
     has_cluster: bool,
     queue: mpsc::Receiver<ToHub>,
     gate: GateHandle,
@@ -194,7 +195,7 @@ impl<E: Environment> HubTask<E> {
             ToHub::ProposeSessions { worker, proposal, operations, reach } => {
                 let now = self.clock.now();
                 let proposed = self.meta.propose_operations(now, operations, reach);
-                let (core, meta) = (Arc::downgrade(core), self.meta.clone());
+                let (core, meta) = (Arc::downgrade(core), Arc::clone(&self.meta));
                 spawn::<E>(async move {
                     let outcome = sessions::outcome(&meta, reach, proposed).await;
                     if let Some(core) = core.upgrade() {
@@ -221,7 +222,7 @@ impl<E: Environment> HubTask<E> {
     fn judge(&mut self) {
         self.look();
         if self.readiness.wakes(self.clock.now()) {
-            self.making_up = Some(make_up(self.meta.clone()));
+            self.making_up = Some(make_up(Arc::clone(&self.meta)));
         }
         let status = self.meta.status();
         self.currency.follow(status.phase == MetaPhase::Serving, &self.meta, self.clock);
@@ -326,7 +327,7 @@ pub(super) fn fill_slice(taken: &mut usize, batch: &[ToHub]) -> Option<usize> {
 }
 
 /// Applies all that is committed now. The sender is closed then.
-fn make_up<E: Environment>(meta: MetaGroup<E>) -> oneshot::Sender<()> {
+fn make_up<E: Environment>(meta: Arc<MetaGroup<E>>) -> oneshot::Sender<()> {
     let (sender, mut is_wanted) = oneshot::channel();
     spawn::<E>(async move {
         while meta.catch_up().await.is_err() && is_wanted.try_recv() == Err(TryRecvError::Empty) {}

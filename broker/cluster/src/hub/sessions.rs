@@ -39,16 +39,20 @@ pub(super) async fn outcome<E: Environment>(
             };
         }
     };
-    match reach {
-        Reach::Later | Reach::Committed => {}
-        Reach::AppliedHere => meta.applied_here(log_index).await,
-        Reach::AppliedEverywhere => meta.applied_everywhere(log_index).await,
-    }
-    if matches!(reach, Reach::AppliedHere | Reach::AppliedEverywhere) {
-        // A client that comes back must not get its "online" ahead of its last connection's will.
-        meta.wills_passed().await;
+    if reach >= Reach::AppliedHere {
+        // This future is large, and the task of a message doesn't need it.
+        Box::pin(applied(meta, reach, log_index)).await;
     }
     SessionsOutcome::Applied(outcomes)
+}
+
+async fn applied<E: Environment>(meta: &MetaGroup<E>, reach: Reach, log_index: u64) {
+    match reach {
+        Reach::AppliedEverywhere => meta.applied_everywhere(log_index).await,
+        _ => meta.applied_here(log_index).await,
+    }
+    // A client that comes back must not get its "online" ahead of its last connection's will.
+    meta.wills_passed().await;
 }
 
 /// Tells the workers what applied entries ask of them.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use broker_core::cluster_state::{Command, CommandBatch, Outcome, RetainedLimits};
+use broker_core::cluster_state::{Command, CommandBatch, Outcome};
 use bytes::{Buf, Bytes};
 use openraft::async_runtime::WatchReceiver;
 use openraft::{AsyncRuntime, Instant, ServerState};
@@ -233,6 +233,6 @@ pub(super) fn answer_not_leader(replier: Replier) {
 /// Commands that can't be read must not enter the log: no node could apply them.
 fn decode_forwarded(mut body: Bytes) -> Option<(Bytes, usize)> {
     let count = body.try_get_u32_le().ok()? as usize;
-    let (_, commands) = CommandBatch::new(RetainedLimits::default(), [&body]).decode().ok()?;
+    let commands = CommandBatch::decode_items(body.clone()).ok()?;
     (commands.len() == count).then_some((body, count))
 }

@@ -317,7 +317,8 @@ fn arrival_tick(arrivals: usize) -> Duration {
 }
 
 fn encode_forwarded<E: Environment>(units: &[Unit<E>]) -> BytesMut {
-    let mut body = BytesMut::new();
+    let bytes: usize = units.iter().map(|unit| unit.items.len()).sum();
+    let mut body = BytesMut::with_capacity(size_of::<u32>() + bytes);
     body.put_u32_le(units.iter().map(|unit| unit.count).sum::<usize>() as u32);
     for unit in units {
         body.put_slice(&unit.items);

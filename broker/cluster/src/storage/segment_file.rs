@@ -227,7 +227,8 @@ impl SegmentFile {
     ) -> Result<usize, WriteError> {
         // Counted once it is synced: one that is written again is the same batch.
         let batch = self.batch + 1;
-        let (mut frames, mut offsets) = (Vec::new(), Vec::new());
+        let mut frames = Vec::with_capacity(records.iter().map(LogRecord::frame_bytes).sum());
+        let mut offsets = Vec::with_capacity(records.len());
         let highest = self.segments.entry(active.sequence).or_default();
         for record in records {
             offsets.push(active.offset + frames.len() as u64);

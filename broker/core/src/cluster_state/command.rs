@@ -208,7 +208,7 @@ impl Command {
                 (KIND_EXPIRE_RETAINED, body)
             }
             Self::Sessions(batch) => {
-                let body = batch.encode().ok_or_else(|| failed("session batch".to_owned()))?;
+                let body = batch.header().ok_or_else(|| failed("session batch".to_owned()))?;
                 (KIND_SESSIONS, body)
             }
             Self::SetSecret(secret) => (KIND_SET_SECRET, secret.as_bytes().to_vec()),
@@ -216,11 +216,14 @@ impl Command {
                 (KIND_RAISE_FEATURE_LEVEL, level.to_le_bytes().to_vec())
             }
         };
-        let length = u32::try_from(body.len()).map_err(|e| failed(e.to_string()))?;
-        let mut item = Vec::with_capacity(5 + body.len());
+        // Operations are most of the log's bytes, so they are copied only once.
+        let rest: &[u8] = if let Self::Sessions(batch) = self { &batch.operations } else { &[] };
+        let length = u32::try_from(body.len() + rest.len()).map_err(|e| failed(e.to_string()))?;
+        let mut item = Vec::with_capacity(5 + length as usize);
         item.put_u8(kind);
         item.put_u32_le(length);
         item.put_slice(&body);
+        item.put_slice(rest);
         Ok(Bytes::from(item))
     }
 
@@ -267,8 +270,13 @@ impl Command {
 impl CommandBatch {
     /// A batch of items, each made by [`Command::encode`].
     #[must_use]
-    pub fn new<'a>(limits: RetainedLimits, items: impl IntoIterator<Item = &'a Bytes>) -> Self {
-        let mut bytes = Vec::with_capacity(HEADER_BYTES);
+    pub fn new<'a>(
+        limits: RetainedLimits,
+        items: impl IntoIterator<Item = &'a Bytes, IntoIter: Clone>,
+    ) -> Self {
+        let items = items.into_iter();
+        let mut bytes =
+            Vec::with_capacity(HEADER_BYTES + items.clone().map(Bytes::len).sum::<usize>());
         bytes.put_u8(BATCH_VERSION);
         bytes.put_u64_le(limits.messages_max);
         bytes.put_u64_le(limits.bytes_max);
@@ -303,6 +311,15 @@ impl CommandBatch {
         }
         let messages_max = bytes.try_get_u64_le().map_err(|_| damaged("limits"))?;
         let bytes_max = bytes.try_get_u64_le().map_err(|_| damaged("limits"))?;
+        Ok((RetainedLimits { messages_max, bytes_max }, Self::decode_items(bytes)?))
+    }
+
+    /// Reads encoded commands that stand one behind the other.
+    ///
+    /// # Errors
+    /// As [`Self::decode`].
+    pub fn decode_items(mut bytes: Bytes) -> Result<Vec<Command>, CommandError> {
+        let damaged = |what| CommandError::Damaged { what };
         let mut commands = Vec::new();
         while bytes.has_remaining() {
             let kind = bytes.get_u8();
@@ -312,7 +329,7 @@ impl CommandBatch {
             }
             commands.push(Command::decode(kind, &bytes.split_to(length))?);
         }
-        Ok((RetainedLimits { messages_max, bytes_max }, commands))
+        Ok(commands)
     }
 }
 

@@ -1,6 +1,6 @@
 //! A worker's operations of one pass, as one command of the log. Pure data.
 
-use bytes::{BufMut, Bytes};
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::types::{Millis, NodeId};
@@ -76,15 +76,13 @@ struct Header {
 }
 
 impl SessionBatch {
-    /// Appends the batch; `None` when it can't be encoded, which no batch causes.
-    pub(crate) fn encode(&self) -> Option<Vec<u8>> {
+    /// What stands before the operations; `None` when it can't be encoded, which no batch causes.
+    pub(crate) fn header(&self) -> Option<Vec<u8>> {
         let header = Header { origin: self.origin, now: self.now, limits: self.limits };
-        let mut out = postcard::to_stdvec(&header).ok()?;
-        out.put_slice(&self.operations);
-        Some(out)
+        postcard::to_stdvec(&header).ok()
     }
 
-    /// Reads what [`Self::encode`] wrote. The operations are read when they are applied.
+    /// Reads a header and what follows it. The operations are read when they are applied.
     pub(crate) fn decode(body: &Bytes) -> Option<Self> {
         let (header, operations) = postcard::take_from_bytes::<Header>(body).ok()?;
         let Header { origin, now, limits } = header;

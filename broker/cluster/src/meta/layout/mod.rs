@@ -13,6 +13,7 @@ mod layout_test;
 use std::io;
 
 use bytes::Bytes;
+use postcard::ser_flavors::Size;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -41,8 +42,12 @@ pub(super) fn decode<T: Layout>(what: &str, bytes: &[u8]) -> io::Result<T> {
 
 /// Encodes a type that is its own form.
 pub(super) fn encode_form<T: Serialize>(form: &T) -> io::Result<Bytes> {
-    let bytes = postcard::to_extend(form, vec![VERSION]).map_err(io::Error::other)?;
-    Ok(Bytes::from(bytes))
+    // A vector that grows behind the entries would copy all of them again.
+    let length =
+        postcard::serialize_with_flavor(form, Size::default()).map_err(io::Error::other)?;
+    let mut bytes = Vec::with_capacity(1 + length);
+    bytes.push(VERSION);
+    postcard::to_io(form, bytes).map(Bytes::from).map_err(io::Error::other)
 }
 
 /// Decodes a type that is its own form; bytes behind it are left alone.
