@@ -53,7 +53,7 @@ impl Worker {
         let mut questions = user.is_asked.then(|| {
             let (sender, questions) = mpsc::channel(QUESTIONS_MAX);
             self.engine.borrow_mut().leave_topics_to_source(connection, None);
-            socket.questions.replace(Some(sender));
+            socket.login().questions.replace(Some(sender));
             questions
         });
         async move {

@@ -91,7 +91,7 @@ impl Worker {
         self.engine.borrow_mut().leave_topics_to_source(connection, grants);
         let checks = checks.map(|checks| {
             let (sender, questions) = mpsc::channel(QUESTIONS_MAX);
-            socket.questions.replace(Some(sender));
+            socket.login().questions.replace(Some(sender));
             (checks, questions)
         });
         async move {
@@ -130,7 +130,7 @@ impl Worker {
     /// Hands a question of the engine to the connection's login.
     pub(super) fn ask_about_topics(&self, connection: ConnectionId, question: Question) {
         if let Some(socket) = self.socket(connection)
-            && let Some(questions) = &*socket.questions.borrow()
+            && let Some(questions) = &*socket.login().questions.borrow()
         {
             // The login may have ended just now, and the connection with it.
             let _ = questions.try_send(question);

@@ -64,7 +64,7 @@ impl Worker {
         };
         match begun {
             Ok((exchange, message)) => {
-                socket.set_exchange(Some(Box::new(exchange)));
+                socket.login().exchange.set(Some(Box::new(exchange)));
                 self.go_on(id, ExchangeOutcome::Continue { data: message.into_bytes().into() });
             }
             Err(refusal) => self.refuse_exchange(id, given.as_deref(), &refusal),
@@ -73,7 +73,7 @@ impl Worker {
 
     pub(super) fn continue_exchange(self: &Rc<Self>, id: ConnectionId, data: &[u8]) {
         let Some(socket) = self.socket(id) else { return };
-        let exchange = socket.set_exchange(None).ok_or(Refusal::NoExchange);
+        let exchange = socket.login().exchange.take().ok_or(Refusal::NoExchange);
         let client_id = exchange.as_ref().ok().map(|exchange| exchange.request.client_id.clone());
         let given = exchange.as_ref().ok().map(|exchange| Arc::clone(&exchange.username));
         match exchange.and_then(|exchange| finish(*exchange, data)) {

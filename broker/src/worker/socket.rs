@@ -1,6 +1,6 @@
 //! One client's socket: reads and writes that never wait, and what must be remembered of it.
 
-use std::cell::{Cell, Ref, RefCell};
+use std::cell::{Cell, OnceCell, Ref, RefCell};
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::RawFd;
@@ -53,19 +53,27 @@ pub(super) struct Socket {
     /// Output waits until the poller says that the socket takes bytes again.
     pub(super) awaits_room: Cell<bool>,
     pub(super) place: ConnectionPermit,
-    exchange: Cell<Option<Box<Exchange>>>,
     /// The certificate of a source of identity, from the handshake until CONNECT.
     pub(super) certificate: Cell<Option<Box<OutsideCertificate>>>,
-    /// The task that asks the sources of identity about this client.
-    pub(super) login: Cell<Option<JoinHandle<()>>>,
-    /// Leads to that task, if the source decides about topics.
-    pub(super) questions: RefCell<Option<Questions>>,
+    login: OnceCell<Box<Login>>,
     /// Bytes of MQTT packets from the client.
     pub(super) bytes_in: Cell<u64>,
     /// Bytes of MQTT packets to the client.
     pub(super) bytes_out: Cell<u64>,
     /// `None` for a login on an HTTP connection, which holds the slot itself.
     _slot: Option<ConnectionSlot>,
+}
+
+const _: () = assert!(size_of::<Socket>() <= 144, "the allocator's next size has 32 bytes more");
+
+/// What only a login in several steps needs.
+#[derive(Default)]
+pub(super) struct Login {
+    pub(super) exchange: Cell<Option<Box<Exchange>>>,
+    /// The task that asks the sources of identity about this client.
+    pub(super) task: Cell<Option<JoinHandle<()>>>,
+    /// Leads to that task, if the source decides about topics.
+    pub(super) questions: RefCell<Option<Questions>>,
 }
 
 /// A worker's buffer, shared by all its sockets: an idle connection owns none.
@@ -113,10 +121,8 @@ impl Socket {
             input: Cell::new(Input::Nothing),
             has_ended: Cell::new(false),
             place,
-            exchange: Cell::new(None),
             certificate: Cell::new(None),
-            login: Cell::new(None),
-            questions: RefCell::new(None),
+            login: OnceCell::new(),
             bytes_in: Cell::new(0),
             bytes_out: Cell::new(0),
             _slot: slot,
@@ -150,8 +156,8 @@ impl Socket {
     /// The engine has forgotten it, so nothing waits for the client to read any more.
     pub(super) fn let_go(&self) {
         self.phase.set(Phase::Gone);
-        if let Some(login) = self.login.take() {
-            login.abort();
+        if let Some(task) = self.login.get().and_then(|login| login.task.take()) {
+            task.abort();
         }
         if self.awaits_room.take() {
             self.limit_unread();
@@ -159,9 +165,9 @@ impl Socket {
         self.place.waits_for_client();
     }
 
-    /// Keeps an exchange, or none; gives the one before.
-    pub(super) fn set_exchange(&self, exchange: Option<Box<Exchange>>) -> Option<Box<Exchange>> {
-        self.exchange.replace(exchange)
+    /// The first call allocates it.
+    pub(super) fn login(&self) -> &Login {
+        self.login.get_or_init(Box::default)
     }
 
     pub(super) fn is_paused(&self) -> bool {

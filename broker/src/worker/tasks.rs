@@ -53,7 +53,7 @@ impl Worker {
         socket: &Socket,
         task: impl Future<Output = ()> + 'static,
     ) {
-        socket.login.set(Some(self.start("login", task)));
+        socket.login().task.set(Some(self.start("login", task)));
     }
 
     fn start(
