@@ -46,7 +46,7 @@ async fn serve(
     loop {
         gate.wait_for(true).await;
         match listener.open() {
-            Ok(socket) => {
+            Ok(mut socket) => {
                 let (address, protocol) = (&listener.place, listener.listener.protocol.as_str());
                 let port = match address {
                     Bind::Tcp(address) => Some(address.port()),
@@ -55,7 +55,7 @@ async fn serve(
                 listener.counters.socket_listens();
                 tracing::info!(listener = name, protocol, %address, port, "listening");
                 tokio::select! {
-                    () = accept_all(&listener, &socket, &workers, &admission) => {}
+                    () = accept_all(&listener, &mut socket, &workers, &admission) => {}
                     () = gate.wait_for(false) => {}
                 }
                 listener.counters.socket_shut();
@@ -71,7 +71,7 @@ async fn serve(
 
 async fn accept_all(
     listener: &BoundListener,
-    socket: &Acceptor,
+    socket: &mut Acceptor,
     workers: &[WorkerHandle],
     admission: &Arc<Admission>,
 ) {

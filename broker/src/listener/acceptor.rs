@@ -2,19 +2,53 @@
 
 use std::io;
 use std::net::{Shutdown, SocketAddr};
+use std::time::Duration;
 
 use nix::sys::socket::SockFlag;
-use socket2::{SockRef, Socket};
+use socket2::Socket;
 use tokio::net::unix::pipe;
 
 use broker_cluster::threads::ClientSocket;
 
+/// So many clients that wait in the backlog together are a storm.
+const STORM_CLIENTS: u32 = 4;
+
+/// The pause between two looks at the backlog during a storm. The runtime rounds it up to 2 ms at most.
+const STORM_PAUSE: Duration = Duration::from_millis(1);
+
+/// A storm is over after so many looks that find fewer clients.
+const CALM_LOOKS: u32 = 8;
+
 /// A socket that listens.
 pub(super) struct Acceptor {
+    socket: Socket,
+    /// A copy that the runtime watches, except during a storm.
+    ///
     /// The runtime's listeners watch each new socket, which costs two system calls before a worker can
     /// have it. This type is its only safe way to watch any descriptor.
-    socket: pipe::Receiver,
+    watched: Option<pipe::Receiver>,
     is_tcp: bool,
+    storm: Storm,
+}
+
+/// Decides whether clients are left to gather in the backlog. Each one alone wakes three threads, which
+/// costs more than its CONNECT. Pure.
+#[derive(Default)]
+struct Storm {
+    /// Clients since the backlog was last empty.
+    found: u32,
+    looks_left: u32,
+}
+
+impl Storm {
+    /// The backlog is empty. Says whether to pause instead of watching it.
+    fn goes_on(&mut self) -> bool {
+        self.looks_left = match std::mem::take(&mut self.found) {
+            STORM_CLIENTS.. => CALM_LOOKS,
+            _ => self.looks_left.saturating_sub(1),
+        };
+        self.looks_left > 0
+    }
 }
 
 /// A client that has come in.
@@ -28,7 +62,7 @@ impl Drop for Acceptor {
     fn drop(&mut self) {
         if self.is_tcp {
             // One that does not listen any more has nothing to end.
-            let _ = SockRef::from(&self.socket).shutdown(Shutdown::Both);
+            let _ = self.socket.shutdown(Shutdown::Both);
         }
     }
 }
@@ -42,36 +76,79 @@ impl Acceptor {
             socket.set_tcp_nodelay(true)?;
         }
         socket.listen(backlog)?;
-        Ok(Self { socket: pipe::Receiver::from_owned_fd_unchecked(socket.into())?, is_tcp })
+        Ok(Self { socket, watched: None, is_tcp, storm: Storm::default() })
     }
 
     /// The next client. A long backlog lets the thread's other tasks run now and then.
-    pub(super) async fn accept(&self) -> io::Result<Accepted> {
+    pub(super) async fn accept(&mut self) -> io::Result<Accepted> {
         let flags = (SockFlag::SOCK_NONBLOCK | SockFlag::SOCK_CLOEXEC).bits();
         let (socket, address) = loop {
-            std::future::poll_fn(|context| self.socket.poll_read_ready(context)).await?;
-            match self.socket.try_io(|| SockRef::from(&self.socket).accept4(flags)) {
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+            tokio::task::coop::consume_budget().await;
+            let accept = || self.socket.accept4(flags);
+            let accepted = match &self.watched {
+                Some(watched) => watched.readable().await.and_then(|()| watched.try_io(accept)),
+                None => accept(),
+            };
+            match accepted {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    self.pause_or_watch().await?
+                }
                 accepted => break accepted?,
             }
         };
+        self.storm.found = self.storm.found.saturating_add(1);
         let socket = match self.is_tcp {
             true => ClientSocket::Tcp(socket.into()),
             false => ClientSocket::Unix(socket.into()),
         };
         Ok(Accepted { socket, address: address.as_socket() })
     }
+
+    async fn pause_or_watch(&mut self) -> io::Result<()> {
+        if self.storm.goes_on() {
+            // A watched socket would wake the thread for each client, although no task waits for it.
+            self.watched = None;
+            tokio::time::sleep(STORM_PAUSE).await;
+        } else if self.watched.is_none() {
+            let copy = self.socket.try_clone()?.into();
+            self.watched = Some(pipe::Receiver::from_owned_fd_unchecked(copy)?);
+        }
+        Ok(())
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt as _;
+    use socket2::SockRef;
+
     use super::*;
+
+    fn listen() -> (Acceptor, SocketAddr) {
+        let (socket, _) = super::super::bound::bind_tcp(([127, 0, 0, 1], 0).into()).unwrap();
+        let address = socket.local_addr().unwrap().as_socket().unwrap();
+        (Acceptor::listen(socket, 16).unwrap(), address)
+    }
+
+    #[tokio::test]
+    async fn only_a_storm_makes_clients_wait_and_the_socket_is_watched_again_afterwards() {
+        let (mut acceptor, address) = listen();
+        let lone = [(1, 0); STORM_CLIENTS as usize];
+        for (together, pauses) in lone.into_iter().chain([(STORM_CLIENTS, CALM_LOOKS), (1, 0)]) {
+            let connect = |_| std::net::TcpStream::connect(address).unwrap();
+            for _client in (0..together).map(connect).collect::<Vec<_>>() {
+                acceptor.accept().await.unwrap();
+            }
+            for look in 0..=pauses {
+                assert!(acceptor.accept().now_or_never().is_none());
+                assert_eq!(acceptor.watched.is_some(), look == pauses, "{together} at once");
+            }
+        }
+    }
 
     #[tokio::test]
     async fn a_clients_socket_neither_blocks_nor_delays_small_packets() {
-        let (socket, _) = super::super::bound::bind_tcp(([127, 0, 0, 1], 0).into()).unwrap();
-        let address = socket.local_addr().unwrap().as_socket().unwrap();
-        let acceptor = Acceptor::listen(socket, 1).unwrap();
+        let (mut acceptor, address) = listen();
         let client = std::net::TcpStream::connect(address).unwrap();
         let accepted = acceptor.accept().await.unwrap();
         assert_eq!(accepted.address, client.local_addr().ok());
