@@ -1,6 +1,7 @@
 //! Requests that are wrong, huge or slow, and those of web pages.
 
 use super::{Raw, check, single};
+use crate::support::client::Client;
 
 #[test]
 fn a_wrong_request_is_told_what_to_change_and_publishes_nothing() {
@@ -77,4 +78,15 @@ fn a_slow_head_or_body_is_refused() {
             });
         }
     });
+}
+
+#[test]
+fn a_client_that_leaves_at_once_has_published_only_if_its_request_was_whole() {
+    let Some((broker, _, address)) = single("") else { return };
+    let mut device = broker.subscriber("a");
+    for body in ["cut", "whole"] {
+        let request = format!("POST /topics/a HTTP/1.1\r\ncontent-length: 5\r\n\r\n{body}");
+        Client::plain(address).send(request.as_bytes());
+    }
+    assert_eq!((device.message().1, device.message_before_ping()), (b"whole".to_vec(), None));
 }

@@ -44,6 +44,7 @@ fn each_request_on_a_proxys_connection_has_the_rights_and_keys_of_its_own_login(
     let Some(brokers) = brokers(1, |_| {}) else { return };
     let (broker, both) = (&brokers[0], own_topics(&["pump", "fan"]));
     broker.change_policy(&policy(&["pump"]), &both);
+    broker.until_enforced(&both.revision().to_string());
     let mut device = broker.plain("pump");
     device.subscribe("pump/a", 0);
     let address = broker.process.listener("http");
@@ -70,7 +71,9 @@ fn each_request_on_a_proxys_connection_has_the_rights_and_keys_of_its_own_login(
         check(&kept.ask("POST /topics/other", login), 403, "");
         kept
     });
-    broker.change_policy(&both, &own_topics(&["pump"]));
+    let fan = Record::Client(both.client("fan").unwrap().clone());
+    let removal = json!(both.change(Vec::new(), vec![fan.key()]).unwrap()).to_string();
+    assert_eq!(broker.call("POST", path::POLICY_CHANGES, &removal).0, 200);
     deleted.until_closed();
     assert_eq!(broker.call("POST", path::DRAIN, r#"{"enabled": true}"#).0, 200);
     drained.until_closed();

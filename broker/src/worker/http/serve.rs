@@ -119,7 +119,8 @@ impl Connection {
         // Boxed, so that an idle connection holds no request's state.
         let service = service_fn(|request| Box::pin(self.answer(request)));
         let mut builder = http1::Builder::new();
-        builder.max_buf_size(HEAD_BYTES_MAX).header_read_timeout(None);
+        // A small device may send its request and close at once. Its message still counts.
+        builder.half_close(true).max_buf_size(HEAD_BYTES_MAX).header_read_timeout(None);
         let mut served = pin!(builder.serve_connection(TokioIo::new(stream), service));
         let ended = tokio::select! {
             ended = served.as_mut() => ended,
