@@ -171,9 +171,7 @@ impl<'a> Applying<'a> {
                 self.publish(publisher, receivers, is_retained, message, None)
             }
             Operation::Acknowledge { session, seqs } => self.with_current(session, |record| {
-                seqs.iter().for_each(|seq| {
-                    record.finish(*seq);
-                })
+                seqs.iter().for_each(|seq| drop(record.finish(*seq)));
             }),
             Operation::Receive { session, seqs } => self.with_current(session, |record| {
                 seqs.iter().for_each(|seq| {

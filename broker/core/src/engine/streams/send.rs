@@ -121,7 +121,11 @@ impl Engine {
         if turn.is_queued {
             let messages_max = BATCH_MESSAGES.min(config.sessions.queued_messages_max as usize / 4);
             let bytes_max = BATCH_BYTES.min(size(config.sessions.queued_bytes_max) / 4);
-            let is_full = turn.batch.len() >= messages_max || turn.batch_bytes + bytes > bytes_max;
+            // Very many readers must not use up the room of all queues.
+            let is_tight = turn.store.queued_bytes() > config.sessions.durable_bytes_max / 2;
+            let is_full = is_tight
+                || turn.batch.len() >= messages_max
+                || turn.batch_bytes + bytes > bytes_max;
             return match turn.batch.is_empty() {
                 false => is_full.then_some(Next::Outcome),
                 true if self.sessions.has_durable(slot) => Some(Next::Room),
@@ -129,7 +133,9 @@ impl Engine {
             };
         }
         let connection = self.connections.at(turn.connection)?;
-        let (owed, window) = (connection.owed_bytes(), connection.send_window);
+        let is_tight = self.counters.in_flight_bytes > config.queued_bytes_share / 2;
+        let (owed, window) =
+            (connection.owed_bytes(), if is_tight { 1 } else { connection.send_window });
         let has_room = owed <= OUTPUT_BYTES.min(config.mqtt.output_bytes_max as usize / 2)
             && (qos == QoS::AtMostOnce
                 || self.sessions.get(slot)?.queue.is_empty()

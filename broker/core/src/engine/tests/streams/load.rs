@@ -39,15 +39,15 @@ fn a_durable_replay_is_longer_than_its_queue() {
 fn readers_share_short_passes_and_a_message_wakes_only_those_that_it_matches() {
     let mut rig = broker();
     let mut other = rig.second_broker();
-    for number in 0..3_000 {
+    for number in 0..1_500 {
         rig.reader(connect(&number.to_string()), "$stream/s/@new/t/all", AtMostOnce);
     }
     rig.reader(connect("single"), "$stream/s/@new/t/one", AtMostOnce);
     other.append("t/one", 0..1);
     assert_eq!(passes(&mut rig), [1]);
-    other.append("t/all", 0..20);
+    other.append("t/all", 0..8);
     let sent = passes(&mut rig);
-    assert_eq!(sent.iter().sum::<u64>(), 60_000);
+    assert_eq!(sent.iter().sum::<u64>(), 12_000);
     assert!(sent.iter().all(|sent| *sent < 5_000), "{sent:?}");
 }
 

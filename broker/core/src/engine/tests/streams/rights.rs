@@ -50,8 +50,9 @@ fn what_no_member_may_have_waits_for_one_that_may() {
     let weak = rig.reader(connect("weak"), GROUP, AtLeastOnce);
     rig.append("t/secret", 0..2);
     rig.append("t/open", 2..3);
+    assert_eq!(rig.consume(weak), [2]);
     rig.wait(1_000_000);
-    assert_eq!((rig.consume(weak), status(&rig).lag), (vec![2], 2));
+    assert_eq!(status(&rig).lag, 2);
     let mut other = rig.second_broker();
     let strong = other.reader(connect("strong"), GROUP, AtLeastOnce);
     rig.append("t/secret", 3..5);
