@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_admin_api::{MessagePlace, PersonCursor, PersonRequest, PersonStep, Reason};
-use broker_core::durable_sessions::QueueSearch;
+use broker_core::durable_sessions::{QueueSearch, SHARDS};
 use broker_core::person::{Found, STEP_WORK};
 use broker_core::retained::{RetainedMessage, RetainedSearch, RetainedSource as _};
 use broker_core::types::Millis;
@@ -71,8 +71,10 @@ pub(super) async fn queues(
 ) -> Result<QueueSearch, Refusal> {
     let (person, store) = (Arc::clone(request), context.meta.sessions());
     let search = spawn_blocking(move || store.search_queues(&person, shard, &client_id, seq));
-    let mut search =
-        search.await?.map_err(|lost| Refusal::new(Reason::Internal, lost.to_string()))?;
+    let mut search = search.await?.map_err(|lost| match shard > SHARDS {
+        true => Refusal::new(Reason::Unavailable, "a stream is being repaired: try again"),
+        false => Refusal::new(Reason::Internal, lost.to_string()),
+    })?;
     search.next.get_or_insert(PersonStep::Retained(0, None));
     Ok(search)
 }
