@@ -117,8 +117,10 @@ impl Engine {
     pub fn read_streams(&mut self, now: Millis) {
         let Some(store) = self.durable.store().map(Arc::clone) else { return };
         let mut work = self.readers.stir(store.streams(), now, PASS_WORK / 2).min(PASS_WORK / 2);
+        // Those that catch up are sure of this much.
+        let urgent_from = work + TURN_WORK;
         while work < PASS_WORK
-            && let Some(key) = self.readers.next_ready()
+            && let Some(key) = self.readers.next_ready(work >= urgent_from)
         {
             work += READER_WORK + self.give_turn(now, &store, key).unwrap_or(0);
         }

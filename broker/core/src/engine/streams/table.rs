@@ -71,9 +71,8 @@ impl Reader {
 pub(in crate::engine) struct Readers {
     all: BTreeMap<Key, Box<Reader>>,
     last_number: u64,
-    /// Who waits for a turn: those that catch up, and those that were at the end. The two alternate.
+    /// Who waits for a turn: those that catch up, and those whose message or page has just come.
     ready: [VecDeque<Key>; 2],
-    side: usize,
     /// By the name and the incarnation of their stream.
     tails: BTreeMap<(Arc<str>, u64), Tail>,
     /// Who waits for any change, and who is still to be woken for the last one.
@@ -149,8 +148,10 @@ impl Readers {
             tail.leave(key, &mut reader.state);
         }
         if waited_for != Next::Turn {
-            let is_live = waited_for == Next::Message || reader.member.is_some();
-            self.ready[usize::from(is_live)].push_back(key);
+            // A loaded page stays in memory only for a moment.
+            let is_urgent =
+                matches!(waited_for, Next::Message | Next::Change) || reader.member.is_some();
+            self.ready[usize::from(is_urgent)].push_back(key);
             self.waker.take().into_iter().for_each(Waker::wake);
         }
     }
@@ -227,7 +228,7 @@ impl Readers {
         work
     }
 
-    pub(super) fn next_ready(&mut self) -> Option<Key> {
+    pub(super) fn next_ready(&mut self, prefers_urgent: bool) -> Option<Key> {
         if self.may_fill()
             && let Some(key) = self.for_log.pop_front()
         {
@@ -236,8 +237,8 @@ impl Readers {
             reader.into_iter().for_each(|reader| reader.waits_for = Next::Turn);
             return Some(key);
         }
-        self.side ^= 1;
-        self.ready[self.side].pop_front().or_else(|| self.ready[self.side ^ 1].pop_front())
+        let line = usize::from(prefers_urgent);
+        self.ready[line].pop_front().or_else(|| self.ready[line ^ 1].pop_front())
     }
 
     /// Takes a reader out until [`Self::end_turn`], if it waits for a turn.
