@@ -18,7 +18,7 @@ fn member(broker: &impl Listening, client_id: &str) -> Reader {
 }
 
 fn metric(name: &str) -> String {
-    format!("stream_group_{name}{{stream=\"plant\",group=\"billing\"}}")
+    format!("stream_group_{name}{{group=\"billing\",stream=\"plant\"}}")
 }
 
 #[test]
@@ -32,7 +32,7 @@ fn a_group_collects_without_members_and_hands_the_message_of_a_dead_broker_to_an
     second.expect(1..50);
     brokers[2].process.kill();
     let again = second.read();
-    assert_eq!((again.number, again.property("stream-try")), (0, Some(2)));
+    assert_eq!((again.number, again.property("stream-try")), (0, None), "it costs no try");
     eventually("all is done", || brokers[0].metric(&metric("lag_messages")) == 0);
 }
 
@@ -42,7 +42,8 @@ fn a_message_that_is_not_acknowledged_in_time_goes_to_another_member() {
     let mut stuck = member(&broker, "stuck");
     publish(&broker, "plant/a", 0..1);
     assert_eq!(stuck.take().number, 0);
-    member(&broker, "other").expect(0..1);
+    let again = member(&broker, "other").read();
+    assert!(again.number == 0 && again.property("stream-try") >= Some(2), "{again:?}");
 }
 
 #[test]
