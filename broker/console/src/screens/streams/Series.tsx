@@ -1,6 +1,6 @@
 // One number of a stream's payloads over time. The broker sums it up, so a long range is a short answer.
 
-import { post, type Schemas } from "../../api/client";
+import { type Body, post, type Schemas } from "../../api/client";
 import { useQuery } from "../../api/query";
 import { useParam } from "../../app/place";
 import { micros, plural, precise, visible } from "../../text/format";
@@ -9,7 +9,7 @@ import { Chart } from "../../ui/Chart";
 import { ask, Choice, Field, Question } from "../../ui/Form";
 import { Empty, Loaded, Notice } from "../../ui/States";
 
-export type Selection = Pick<Schemas["StreamQuery"], "name" | "start" | "end" | "filter">;
+export type Selection = Pick<Body<"/v1/streams/read">, "name" | "start" | "end" | "filter">;
 
 const OFFERED_MAX = 12;
 
@@ -45,7 +45,7 @@ export function Series({ selection, samples }: { selection: Selection; samples: 
   );
 }
 
-function Lines({ request }: { request: Schemas["StreamSeriesQuery"] }) {
+function Lines({ request }: { request: Body<"/v1/streams/series"> }) {
   return (
     <Loaded query={useQuery(() => post("/v1/streams/series", request), request)}>
       {({ points, step_ms, skipped, sampled }) => {

@@ -1,6 +1,6 @@
 // One stream: its size, its groups and its messages.
 
-import { post, type Schemas } from "../../api/client";
+import { type Body, post, type Schemas } from "../../api/client";
 import { useParam } from "../../app/place";
 import { bytes, count, duration, plural } from "../../text/format";
 import { FormAction } from "../../ui/Action";
@@ -117,7 +117,7 @@ function Groups({ name, groups }: { name: string; groups: Contents["groups"] }) 
   );
 }
 
-function Rewind({ name, group }: Schemas["StreamGroupRequest"]) {
+function Rewind({ name, group }: Body<"/v1/streams/groups/delete">) {
   return (
     <FormAction
       label="Rewind"
@@ -135,7 +135,7 @@ function Rewind({ name, group }: Schemas["StreamGroupRequest"]) {
   );
 }
 
-function Delete({ name, group }: Schemas["StreamGroupRequest"]) {
+function Delete({ name, group }: Body<"/v1/streams/groups/delete">) {
   return (
     <FormAction
       label="Delete the group"
