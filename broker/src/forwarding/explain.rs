@@ -11,23 +11,27 @@ use super::plan::Key;
 use super::{Integrations, records_in, with_sql_message};
 
 impl Integrations {
-    /// The streams that keep the message. If any refuses it, only those that do.
-    pub(crate) fn explain_streams(&self, stamp: &Stamp, message: &Message) -> Vec<WayIntegration> {
+    /// The streams of the message's topic. A full one refuses a publisher that `can_be_told`, and no
+    /// other stream gets the message then.
+    pub(crate) fn explain_streams(
+        &self,
+        stamp: &Stamp,
+        message: &Message,
+        can_be_told: bool,
+    ) -> Vec<WayIntegration> {
         let sessions = self.site.meta.sessions();
-        let mut wanting = sessions.try_streams(stamp, message);
-        let (outcome, why) = if sessions.is_disk_low() {
-            (Outcome::Refused, "the disk is nearly full")
-        } else if wanting.values().all(|takes| *takes) {
-            (Outcome::Stored, "it is kept for replay")
-        } else {
-            wanting.retain(|_, takes| !*takes);
-            (Outcome::Refused, "it has no room for the message")
+        let without_room = if can_be_told { Outcome::Refused } else { Outcome::Dropped };
+        let one = |(name, takes): (String, bool)| {
+            let (outcome, why) = match takes {
+                _ if sessions.is_disk_low() => (without_room, "the disk is nearly full"),
+                false => (without_room, "it has no room for the message"),
+                true => (Outcome::Stored, "it is kept for replay"),
+            };
+            WayIntegration { kind: IntegrationKind::Stream, name, outcome, why: why.into() }
         };
-        let kind = IntegrationKind::Stream;
-        wanting
-            .into_keys()
-            .map(|name| WayIntegration { kind, name, outcome, why: why.into() })
-            .collect()
+        let all = sessions.try_streams(stamp, message).into_iter().map(one);
+        let (refusing, others): (Vec<_>, _) = all.partition(|it| it.outcome == Outcome::Refused);
+        if refusing.is_empty() { others } else { refusing }
     }
 
     /// Those whose feeds want the message, by kind and name. With `runs_sql` it may take long.
@@ -42,7 +46,7 @@ impl Integrations {
         let streams = sessions.try_streams(stamp, message);
         let by_stream = |record: &Opaque| {
             let RuleRecord(spec) = (!streams.is_empty()).then(|| record.read())??;
-            let is_kept = streams.get(&spec.stream?.name)?;
+            let is_kept = streams.get(&spec.stream?.name).filter(|takes| **takes)?;
             Query::parse(&spec.sql).ok()?.reads(message.topic()).then_some(is_kept)
         };
         let policy = self.site.meta.policy().borrow().policy.clone();

@@ -121,8 +121,9 @@ fn a_full_stream_is_a_problem_until_a_reload_enlarges_it_and_only_its_removal_em
         Vec::from_iter(streams.into_iter().map(|it| it.stream.unwrap().messages))
     };
     let payload = "A".repeat(40_000);
-    let state = || {
-        let request = json!({"client_id": "c", "topic": "plant/a", "payload_base64": payload});
+    let state = |qos: u8| {
+        let request = json!({"client_id": "c", "qos": qos,
+            "topic": "plant/a", "payload_base64": payload});
         let way: Value = broker.call("POST", path::MESSAGES_EXPLAIN, &request.to_string());
         let overview = broker.call::<Value>("GET", path::OVERVIEW, "").to_string();
         let outcome = way["integrations"][0]["outcome"].clone();
@@ -130,9 +131,10 @@ fn a_full_stream_is_a_problem_until_a_reload_enlarges_it_and_only_its_removal_em
     };
     broker.publish("plant/a", &[&payload]);
     assert_eq!(broker.client("c").publish_acknowledged("plant/a", payload.as_bytes()), 0x97);
-    assert_eq!(state(), ("refused".into(), true, true));
+    assert_eq!(state(0).0, "dropped");
+    assert_eq!(state(1), ("refused".into(), true, true));
     broker.edit(&sized(1 << 20));
-    assert_eq!(state(), ("stored".into(), false, false));
+    assert_eq!(state(1), ("stored".into(), false, false));
     broker.reload(&sized(1), "what was in force stays");
     assert_eq!(messages(), [1]);
     broker.reload("", "a stream is deleted");

@@ -31,6 +31,9 @@ use crate::admin::rule_trial::in_turn;
 /// Stands for a payload that is not given. An empty one would remove the retained message.
 const SOME_PAYLOAD: [u8; 1] = [0];
 
+const REFUSED_BY_STREAM: &str = "a stream has no room, so the publisher is refused; only connected \
+                                 clients without a durable session may still get the message";
+
 /// The name of the listener that a client is connected to.
 #[derive(Serialize, Deserialize)]
 pub(super) struct ListenerOf(String);
@@ -90,9 +93,10 @@ pub(super) async fn explain(
     };
     let stamp = Stamp::of(Clock::start().now(), &request.client_id, username.as_deref());
     let stamp = Stamp { node: context.links.node_id(), ..stamp };
-    way.integrations = context.integrations.explain_streams(&stamp, &message);
+    let can_be_told = request.qos > 0 && way.delay_seconds.is_none();
+    way.integrations = context.integrations.explain_streams(&stamp, &message, can_be_told);
     if way.integrations.iter().any(|it| it.outcome == WayIntegrationOutcome::Refused) {
-        way.drop_reason = Some("a stream has no room, so the publisher is refused".to_owned());
+        way.drop_reason = Some(REFUSED_BY_STREAM.to_owned());
         return Ok(Json(Gathered { answer: way, silent: Vec::new() }));
     }
     let bytes = message.publish().map_or(&[][..], |publish| publish.payload);
