@@ -106,7 +106,7 @@ impl Checker {
         self.ownership.observe(at, event)?;
         self.fencing.observe(at, event)?;
         self.versions.observe(event)?;
-        self.wills.observe(event)?;
+        self.wills.observe(at, event)?;
         match event {
             Event::Connected { client, is_session_present, .. } => {
                 self.counts.connections += 1;
@@ -163,6 +163,7 @@ impl Checker {
             | Event::Swapping { .. }
             | Event::Parted { .. }
             | Event::FaultBegan { .. }
+            | Event::DiskFills { .. }
             | Event::FaultEnded { .. } => {}
         }
         Ok(())

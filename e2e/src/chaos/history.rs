@@ -84,6 +84,8 @@ pub(super) enum Event {
     Alive { client: String, connection: u64, pinged_at: u64 },
     /// A fault is about to begin that these brokers suffer from.
     FaultBegan { fault: usize, nodes: Vec<usize>, what: String },
+    /// That fault is about to fill a disk.
+    DiskFills { fault: usize },
     /// A fault is over.
     FaultEnded { fault: usize },
     /// A broker reaches none of the others any more.
