@@ -26,7 +26,7 @@ fn nothing_is_wrong(seeds: std::ops::Range<u64>) -> Counts {
 #[test]
 fn the_same_seed_gives_the_same_down_to_each_frame_and_another_one_another() {
     let mut hashes = Vec::new();
-    for seed in [7, 8, 10] {
+    for seed in [2, 7, 8] {
         let (first, second) = (run(seed), run(seed));
         assert!(first.trace == second.trace, "the traces of seed {seed} differ");
         assert_eq!(first.hash, second.hash, "what the network carried under seed {seed} differs");
