@@ -87,8 +87,9 @@ spec:
                             - "Receive"
                             - "Subscribe"
                             - "Unsubscribe"
+                            - "Replay"
                           type: "string"
-                        maxItems: 4
+                        maxItems: 5
                         minItems: 1
                         type: "array"
                         x-kubernetes-list-type: "set"

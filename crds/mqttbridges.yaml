@@ -481,6 +481,10 @@ spec:
                 revision:
                   description: "The policy revision with which this generation first became Ready, short."
                   type: "string"
+                streamLag:
+                  description: "Messages of a rule's stream that it has not read yet."
+                  minimum: 0.0
+                  type: "integer"
                 waiting:
                   description: "Messages in the queue."
                   minimum: 0.0

@@ -132,7 +132,7 @@ rules:
     resources: [mqttclusters/viewer]
     verbs: [use]
   - apiGroups: [mqtt.dunlin.io]
-    resources: [mqttclusters, mqttusers, mqttacls, mqttbackups, mqttsinks, mqttrules, mqttbridges, mqttschemas, mqttextensions]
+    resources: [mqttclusters, mqttusers, mqttacls, mqttbackups, mqttsinks, mqttrules, mqttbridges, mqttschemas, mqttextensions, mqttstreams]
     verbs: [get, list]
   - apiGroups: [""]
     resources: [pods, persistentvolumeclaims, events]
@@ -158,7 +158,7 @@ rules:
     resources: [mqttclusters/operator]
     verbs: [use]
   - apiGroups: [mqtt.dunlin.io]
-    resources: [mqttclusters, mqttusers, mqttacls, mqttbackups, mqttsinks, mqttrules, mqttbridges, mqttschemas, mqttextensions]
+    resources: [mqttclusters, mqttusers, mqttacls, mqttbackups, mqttsinks, mqttrules, mqttbridges, mqttschemas, mqttextensions, mqttstreams]
     verbs: [get, list]
   - apiGroups: [""]
     resources: [pods, persistentvolumeclaims, events]
@@ -187,7 +187,7 @@ rules:
     resources: [mqttclusters/administrator]
     verbs: [use]
   - apiGroups: [mqtt.dunlin.io]
-    resources: [mqttclusters, mqttusers, mqttacls, mqttbackups, mqttsinks, mqttrules, mqttbridges, mqttschemas, mqttextensions]
+    resources: [mqttclusters, mqttusers, mqttacls, mqttbackups, mqttsinks, mqttrules, mqttbridges, mqttschemas, mqttextensions, mqttstreams]
     verbs: [get, list]
   - apiGroups: [""]
     resources: [pods, persistentvolumeclaims, events]
@@ -212,7 +212,7 @@ metadata:
     helm.sh/chart: "mqtt-operator-0.2.0"
 rules:
   - apiGroups: [mqtt.dunlin.io]
-    resources: [mqttclusters, mqttacls, mqttbackups, mqttsinks, mqttrules, mqttbridges, mqttschemas, mqttextensions]
+    resources: [mqttclusters, mqttacls, mqttbackups, mqttsinks, mqttrules, mqttbridges, mqttschemas, mqttextensions, mqttstreams]
     verbs: [list, watch]
   - apiGroups: [mqtt.dunlin.io] # patch: their finalizer
     resources: [mqttusers]
@@ -221,7 +221,7 @@ rules:
     resources: [mqttclusters/status]
     verbs: [patch, update]
   - apiGroups: [mqtt.dunlin.io]
-    resources: [mqttusers/status, mqttacls/status, mqttbackups/status, mqttsinks/status, mqttrules/status, mqttbridges/status, mqttschemas/status, mqttextensions/status]
+    resources: [mqttusers/status, mqttacls/status, mqttbackups/status, mqttsinks/status, mqttrules/status, mqttbridges/status, mqttschemas/status, mqttextensions/status, mqttstreams/status]
     verbs: [patch]
   - apiGroups: [mqtt.dunlin.io] # blockOwnerDeletion, where OwnerReferencesPermissionEnforcement is on
     resources: [mqttclusters/finalizers, mqttusers/finalizers]
@@ -292,7 +292,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [mqtt.dunlin.io]
-    resources: [mqttclusters, mqttusers, mqttacls, mqttbackups, mqttsinks, mqttrules, mqttbridges, mqttschemas, mqttextensions]
+    resources: [mqttclusters, mqttusers, mqttacls, mqttbackups, mqttsinks, mqttrules, mqttbridges, mqttschemas, mqttextensions, mqttstreams]
     verbs: [get, list, watch]
   - apiGroups: [coordination.k8s.io] # kubectl mqtt status: whether the operator runs
     resources: [leases]
@@ -314,7 +314,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [mqtt.dunlin.io]
-    resources: [mqttclusters, mqttusers, mqttacls, mqttbackups, mqttsinks, mqttrules, mqttbridges, mqttschemas, mqttextensions]
+    resources: [mqttclusters, mqttusers, mqttacls, mqttbackups, mqttsinks, mqttrules, mqttbridges, mqttschemas, mqttextensions, mqttstreams]
     verbs: [create, update, patch, delete, deletecollection]
 ---
 # Source: mqtt-operator/templates/admin-api.yaml

@@ -51,7 +51,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [mqtt.dunlin.io]
-    resources: [mqttclusters, mqttusers, mqttacls, mqttbackups, mqttsinks, mqttrules, mqttbridges, mqttschemas, mqttextensions]
+    resources: [mqttclusters, mqttusers, mqttacls, mqttbackups, mqttsinks, mqttrules, mqttbridges, mqttschemas, mqttextensions, mqttstreams]
     verbs: [get, list, watch]
   - apiGroups: [coordination.k8s.io] # kubectl mqtt status: whether the operator runs
     resources: [leases]
@@ -73,7 +73,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [mqtt.dunlin.io]
-    resources: [mqttclusters, mqttusers, mqttacls, mqttbackups, mqttsinks, mqttrules, mqttbridges, mqttschemas, mqttextensions]
+    resources: [mqttclusters, mqttusers, mqttacls, mqttbackups, mqttsinks, mqttrules, mqttbridges, mqttschemas, mqttextensions, mqttstreams]
     verbs: [create, update, patch, delete, deletecollection]
 ---
 # Source: mqtt-operator/templates/rbac.yaml
@@ -90,7 +90,7 @@ metadata:
     helm.sh/chart: "mqtt-operator-0.2.0"
 rules:
   - apiGroups: [mqtt.dunlin.io]
-    resources: [mqttclusters, mqttacls, mqttbackups, mqttsinks, mqttrules, mqttbridges, mqttschemas, mqttextensions]
+    resources: [mqttclusters, mqttacls, mqttbackups, mqttsinks, mqttrules, mqttbridges, mqttschemas, mqttextensions, mqttstreams]
     verbs: [list, watch]
   - apiGroups: [mqtt.dunlin.io] # patch: their finalizer
     resources: [mqttusers]
@@ -99,7 +99,7 @@ rules:
     resources: [mqttclusters/status]
     verbs: [patch, update]
   - apiGroups: [mqtt.dunlin.io]
-    resources: [mqttusers/status, mqttacls/status, mqttbackups/status, mqttsinks/status, mqttrules/status, mqttbridges/status, mqttschemas/status, mqttextensions/status]
+    resources: [mqttusers/status, mqttacls/status, mqttbackups/status, mqttsinks/status, mqttrules/status, mqttbridges/status, mqttschemas/status, mqttextensions/status, mqttstreams/status]
     verbs: [patch]
   - apiGroups: [mqtt.dunlin.io] # blockOwnerDeletion, where OwnerReferencesPermissionEnforcement is on
     resources: [mqttclusters/finalizers, mqttusers/finalizers]
@@ -170,7 +170,7 @@ metadata:
     helm.sh/chart: "mqtt-operator-0.2.0"
 rules:
   - apiGroups: [mqtt.dunlin.io]
-    resources: [mqttclusters, mqttacls, mqttbackups, mqttsinks, mqttrules, mqttbridges, mqttschemas, mqttextensions]
+    resources: [mqttclusters, mqttacls, mqttbackups, mqttsinks, mqttrules, mqttbridges, mqttschemas, mqttextensions, mqttstreams]
     verbs: [list, watch]
   - apiGroups: [mqtt.dunlin.io] # patch: their finalizer
     resources: [mqttusers]
@@ -179,7 +179,7 @@ rules:
     resources: [mqttclusters/status]
     verbs: [patch, update]
   - apiGroups: [mqtt.dunlin.io]
-    resources: [mqttusers/status, mqttacls/status, mqttbackups/status, mqttsinks/status, mqttrules/status, mqttbridges/status, mqttschemas/status, mqttextensions/status]
+    resources: [mqttusers/status, mqttacls/status, mqttbackups/status, mqttsinks/status, mqttrules/status, mqttbridges/status, mqttschemas/status, mqttextensions/status, mqttstreams/status]
     verbs: [patch]
   - apiGroups: [mqtt.dunlin.io] # blockOwnerDeletion, where OwnerReferencesPermissionEnforcement is on
     resources: [mqttclusters/finalizers, mqttusers/finalizers]

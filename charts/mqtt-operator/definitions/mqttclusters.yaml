@@ -1791,7 +1791,7 @@ spec:
                         type: "ClusterIP"
                   description: "Where MQTT clients connect."
                   items:
-                    description: "Where MQTT clients connect."
+                    description: "Where clients connect."
                     properties:
                       acknowledgePlaintext:
                         description: "Must be true for a listener that is not encrypted. Default: `false`."
@@ -1837,12 +1837,14 @@ spec:
                         format: "int32"
                         type: "integer"
                       protocol:
-                        description: "What is spoken: MQTT, or MQTT in WebSocket messages (ws, wss), on any path. Default: `mqtts`."
+                        description: "What is spoken: MQTT, MQTT in WebSocket messages on any path (ws, wss), or HTTP requests that\npublish (http, https). Default: `mqtts`."
                         enum:
                           - "mqtt"
                           - "mqtts"
                           - "ws"
                           - "wss"
+                          - "http"
+                          - "https"
                         type: "string"
                       service:
                         description: "The Service in front of it."
@@ -1878,14 +1880,14 @@ spec:
                     type: "object"
                     x-kubernetes-validations:
                       -
-                        message: "this listener is not encrypted: use protocol mqtts or wss, or set acknowledgePlaintext: true"
-                        rule: "!has(self.protocol) || self.protocol in ['mqtts', 'wss'] || (has(self.acknowledgePlaintext) && self.acknowledgePlaintext)"
+                        message: "this listener is not encrypted: use protocol mqtts, wss or https, or set acknowledgePlaintext: true"
+                        rule: "!has(self.protocol) || self.protocol in ['mqtts', 'wss', 'https'] || (has(self.acknowledgePlaintext) && self.acknowledgePlaintext)"
                       -
-                        message: "x509 needs an encrypted listener: use protocol mqtts or wss, or leave x509 out"
-                        rule: "!has(self.protocol) || self.protocol in ['mqtts', 'wss'] || !has(self.authentication) || !('x509' in self.authentication)"
+                        message: "x509 needs an encrypted listener: use protocol mqtts, wss or https, or leave x509 out"
+                        rule: "!has(self.protocol) || self.protocol in ['mqtts', 'wss', 'https'] || !has(self.authentication) || !('x509' in self.authentication)"
                       -
-                        message: "clientCertificates needs an encrypted listener: use protocol mqtts or wss, or leave it out"
-                        rule: "!has(self.protocol) || self.protocol in ['mqtts', 'wss'] || !has(self.clientCertificates) || self.clientCertificates == 'none'"
+                        message: "clientCertificates needs an encrypted listener: use protocol mqtts, wss or https, or leave it out"
+                        rule: "!has(self.protocol) || self.protocol in ['mqtts', 'wss', 'https'] || !has(self.clientCertificates) || self.clientCertificates == 'none'"
                       -
                         message: "x509 needs client certificates: set clientCertificates to optional or required, or leave x509 out of authentication"
                         rule: "!has(self.authentication) || !('x509' in self.authentication) || !has(self.clientCertificates) || self.clientCertificates != 'none'"

@@ -299,6 +299,26 @@ spec:
                   maxLength: 65536
                   minLength: 1
                   type: "string"
+                stream:
+                  description: "A stream to read, so that the rule can start in the past; default: it gets live messages."
+                  properties:
+                    name:
+                      description: "The MqttStream. It must keep all topics of the query."
+                      maxLength: 253
+                      minLength: 1
+                      type: "string"
+                    start:
+                      description: "Where the rule begins: `first` (default), `new`, an age such as `-15m`, a time, or after an\nidentifier."
+                      maxLength: 40
+                      minLength: 1
+                      type: "string"
+                      x-kubernetes-validations:
+                        -
+                          message: "must be first, new, an age such as -15m, a time such as 2026-12-01T08:00:00Z, or a message's identifier"
+                          rule: "self.matches('^(first|earliest|new|latest|[0-9]+|-([0-9]+(d|h|ms|m|s))+|[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9:.]+(Z|[-+][0-9:]+))$')"
+                  required:
+                    - "name"
+                  type: "object"
               required:
                 - "actions"
                 - "clusterRef"
@@ -380,6 +400,10 @@ spec:
                 revision:
                   description: "The policy revision with which this generation first became Ready, short."
                   type: "string"
+                streamLag:
+                  description: "Messages of a rule's stream that it has not read yet."
+                  minimum: 0.0
+                  type: "integer"
                 waiting:
                   description: "Messages in the queue."
                   minimum: 0.0
