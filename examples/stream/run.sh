@@ -5,7 +5,7 @@
 need mqtt-operator "run make example-stream"
 need curl "install it (apt install curl)"
 export DUNLIN_STATE=$work/state
-secret=$DUNLIN_STATE/secrets/default/gateway-mqtt
+secret=$DUNLIN_STATE/secrets/gateway-mqtt
 
 # post KEY TOPIC PAYLOAD
 post() {
