@@ -9,8 +9,8 @@ use super::fleet::Fleet;
 
 /// The most workers of a broker. Source: `broker_cluster::threads`.
 const WORKERS_MAX: f64 = 32.0;
-/// An estimate: a chunk of 256 KiB has an entry of 256 bytes in a stream's index.
-const STREAM_BYTES_PER_INDEX_BYTE: u64 = 1024;
+/// An estimate: a chunk of 256 KiB has an entry of 300 bytes in a stream's index.
+const STREAM_BYTES_PER_INDEX_BYTE: u64 = (256 << 10) / 300;
 
 /// Bytes of the leader's memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
