@@ -338,3 +338,13 @@
     - 0 stream_chunks_damaged{} 0x15 1x4
   minute: 17
   quiet: *streams
+- name: one rule is slower than its stream, and another catches up
+  series:
+    - 0,1 integration_stream_lag_messages{kind="rule",name="slow"} 0+2000x20
+    - 0,1 integration_stream_lag_messages{kind="rule",name="fill"} 900000-2000x20
+  minute: 19
+  fires: [MqttStreamRuleLagging]
+- name: a rule was set back once
+  series: ['0,1 integration_stream_lag_messages{kind="rule",name="fill"} 0 0 900000-2000x18']
+  minute: 19
+  quiet: [MqttStreamRuleLagging]

@@ -189,7 +189,9 @@ fn every_query_of_dashboards_and_alerts_finds_its_series() -> Result<()> {
     std::fs::write(&file, std::fs::read_to_string(&file)? + sources.as_str())?;
     std::fs::write(manifests.join("factory.yaml"), factory_ca().to_string())?;
     std::fs::write(manifests.join("secret.yaml"), secret(SIGNING_KEY).to_string())?;
-    std::fs::write(manifests.join("rule.yaml"), crate::plugin::RULE)?;
+    let rule =
+        crate::plugin::RULE.replace("fleet/+/telemetry", "line") + "  stream: {name: plant}\n";
+    std::fs::write(manifests.join("rule.yaml"), rule)?;
     let schema = json!({"clusterRef": {"name": "fleet"}, "topics": ["checked"],
         "versions": [{"version": 1, "jsonSchema": {"type": "object"}}]});
     let schema = e2e::archives::manifest("MqttSchema", "any", schema);

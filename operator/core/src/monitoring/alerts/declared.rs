@@ -89,11 +89,12 @@ pub(super) fn integrations() -> [Alert; 4] {
 }
 
 /// As for [`integrations`], every broker reports the same streams and groups.
-pub(super) fn streams() -> [Alert; 5] {
+pub(super) fn streams() -> [Alert; 6] {
     let of = |labels: &str, name: &str| {
         format!("max by ({labels}) (mqtt_broker_stream_{name}{{$brokers}})")
     };
     let of_group = |name: &str| of("stream, group", name);
+    let of_rule = "max by (kind, name) (mqtt_broker_integration_stream_lag_messages{$brokers})";
     [
         Alert {
             name: "MqttStreamGroupLagging",
@@ -115,6 +116,14 @@ pub(super) fn streams() -> [Alert; 5] {
             expression: format!("delta({}[15m:1m]) > 0", of_group("group_missed_total")),
             pending_seconds: MINUTE,
             summary: "Retention has removed messages before a group had them.",
+        },
+        Alert {
+            name: "MqttStreamRuleLagging",
+            severity: WARNING,
+            // A rule that fills a table has a high lag too, but that falls.
+            expression: format!("delta({of_rule}[10m:1m]) > 1000"),
+            pending_seconds: 15 * MINUTE,
+            summary: "A rule keeps falling further behind its stream.",
         },
         Alert {
             name: "MqttStreamRefusing",
