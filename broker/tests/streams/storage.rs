@@ -81,6 +81,7 @@ fn damage_that_a_reader_or_a_start_finds_is_repaired_from_a_peer() {
         let files = segments(broker);
         files.iter().try_for_each(harm).unwrap();
         broker.restart();
+        eventually("it knows its stream", || !broker.status().integrations.is_empty());
         eventually("it is repaired without a reader", || {
             broker.metric(REPAIRED) > 0 && files.iter().all(|file| !file.exists())
         });

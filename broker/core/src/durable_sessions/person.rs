@@ -28,7 +28,7 @@ pub struct QueueSearch {
     pub found: Found,
     /// Encoded operations that remove them.
     pub withdrawals: Vec<u8>,
-    /// `None` after the last shard, the feeds and the streams.
+    /// `None` after the last shard and the feeds.
     pub next: Option<PersonStep>,
 }
 
@@ -81,11 +81,7 @@ impl SessionStore {
             return self.streams().search(person, client_id, seq);
         }
         if number == SHARDS {
-            let mut search = self.feeds().search(person, client_id, seq)?;
-            if !self.streams().is_empty() {
-                search.next.get_or_insert(PersonStep::Queues(STREAMS_SHARD, String::new(), 0));
-            }
-            return Ok(search);
+            return self.feeds().search(person, client_id, seq);
         }
         let mut search = QueueSearch::default();
         let (mut key, mut seq, mut work, mut bytes) = (client_id.to_owned(), seq, 0, 0);

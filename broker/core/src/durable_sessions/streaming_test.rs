@@ -225,7 +225,7 @@ fn search(machine: &Machine, user: &str) -> (usize, Vec<u8>) {
     let topics = [format!("t/{user}")].into();
     let person = PersonRequest { username: user.into(), topics, ..Default::default() };
     let (mut count, mut operations) = (0, Vec::new());
-    let mut next = Some(PersonStep::Queues(STREAMS_SHARD - 1, String::new(), 0));
+    let mut next = Some(PersonStep::Queues(STREAMS_SHARD, String::new(), 0));
     while let Some(PersonStep::Queues(shard, name, offset)) = next {
         let step = machine.store.search_queues(&person, shard, &name, offset).unwrap();
         (count, next) = (count + step.found.len(), step.next);

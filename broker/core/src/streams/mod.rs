@@ -23,7 +23,7 @@ use std::task::{Poll, Waker};
 pub use chunk::{Body, Chunk, Health};
 pub use damage::AwaitRepair;
 pub use page::{Item, Page, Read};
-pub(crate) use person::STREAMS_SHARD;
+pub use person::STREAMS_SHARD;
 pub use spec::{GroupSpec, GroupStart, StreamOperation, StreamSpec};
 
 use crate::durable_sessions::store::lock;

@@ -11,8 +11,9 @@ use crate::person::has_topic;
 use crate::router::Message;
 use crate::stored::MessageLost;
 
-/// The streams' number in [`PersonStep::Queues`]. They follow the shards and the feeds.
-pub(crate) const STREAMS_SHARD: usize = SHARDS + 1;
+/// The streams' number in [`PersonStep::Queues`]. A search begins with them, because readers and rules
+/// copy their messages into the queues.
+pub const STREAMS_SHARD: usize = SHARDS + 1;
 
 impl StreamStore {
     /// Searches the chunk or the tail at an offset, for messages from a user or to its topics. Blocks.
@@ -33,8 +34,9 @@ impl StreamStore {
             };
             return Ok(QueueSearch { next: Some(step(name, chunk.head.end())), ..search });
         }
+        let first_shard = PersonStep::Queues(0, String::new(), 0);
         let following = inner.state.streams.iter().find(|stream| *stream.name > *name);
-        let next = following.map(|stream| step(&stream.name, 0));
+        let next = Some(following.map_or(first_shard, |stream| step(&stream.name, 0)));
         let tail = stream.map(|stream| (stream.head.sealed, stream.tail.body()));
         drop(inner);
         let search = tail.map(|(first, body)| search_body(person, name, first, &body));

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_admin_api::{MessagePlace, PersonCursor, PersonRequest, PersonStep, Reason};
-use broker_core::durable_sessions::{QueueSearch, SHARDS};
+use broker_core::durable_sessions::QueueSearch;
 use broker_core::person::{Found, STEP_WORK};
 use broker_core::retained::{RetainedMessage, RetainedSearch, RetainedSource as _};
+use broker_core::streams::STREAMS_SHARD;
 use broker_core::types::Millis;
 use tokio::task::spawn_blocking;
 
@@ -53,7 +54,7 @@ pub(super) async fn step(
 }
 
 /// The step after [`PersonStep::Pending`].
-pub(super) const FIRST_QUEUE: PersonStep = PersonStep::Queues(0, String::new(), 0);
+pub(super) const FIRST_QUEUE: PersonStep = PersonStep::Queues(STREAMS_SHARD, String::new(), 0);
 
 pub(super) const fn next_in_memory(worker: usize, next: Option<usize>) -> PersonStep {
     match next {
@@ -71,7 +72,7 @@ pub(super) async fn queues(
 ) -> Result<QueueSearch, Refusal> {
     let (person, store) = (Arc::clone(request), context.meta.sessions());
     let search = spawn_blocking(move || store.search_queues(&person, shard, &client_id, seq));
-    let mut search = search.await?.map_err(|lost| match shard > SHARDS {
+    let mut search = search.await?.map_err(|lost| match shard == STREAMS_SHARD {
         true => Refusal::new(Reason::Unavailable, "a stream is being repaired: try again"),
         false => Refusal::new(Reason::Internal, lost.to_string()),
     })?;
