@@ -121,8 +121,9 @@ impl Engine {
         if turn.is_queued {
             let messages_max = BATCH_MESSAGES.min(config.sessions.queued_messages_max as usize / 4);
             let bytes_max = BATCH_BYTES.min(size(config.sessions.queued_bytes_max) / 4);
-            // Very many readers must not use up the room of all queues.
-            let is_tight = turn.store.queued_bytes() > config.sessions.durable_bytes_max / 2;
+            // Very many readers must not use up the disk, or the room of all queues.
+            let is_tight = turn.store.is_disk_low()
+                || turn.store.queued_bytes() > config.sessions.durable_bytes_max / 2;
             let is_full = is_tight
                 || turn.batch.len() >= messages_max
                 || turn.batch_bytes + bytes > bytes_max;
