@@ -58,9 +58,9 @@ fn all_wills_come(durability: Durability, end: impl FnOnce(&mut Broker)) {
     eventually("the goodbye is committed", || brokers[0].metric(KEPT) == 20);
     end(&mut brokers[0]);
     let wills: BTreeSet<_> = names.iter().map(|name| status(name, "offline")).collect();
-    assert_eq!(names.iter().map(|_| watcher.message()).collect::<BTreeSet<_>>(), wills);
+    assert_eq!(names.iter().map(|_| watcher.live_message()).collect::<BTreeSet<_>>(), wills);
     let _last = announced(&brokers[1], "last");
-    assert_eq!(watcher.message(), status("last", "online"));
+    assert_eq!(watcher.live_message(), status("last", "online"));
     assert_eq!(watch(&brokers[1], "late", "status/7").message(), status("7", "offline"));
 }
 
@@ -88,7 +88,7 @@ fn a_will_comes_before_the_message_of_the_connection_that_takes_over() {
     let mut connections = vec![device(&brokers[1], "a")];
     for number in [0, 0, 2, 1, 2, 0, 1, 1] {
         connections.push(announced(&brokers[number], "a"));
-        let seen = [watcher.message(), watcher.message()];
+        let seen = [watcher.live_message(), watcher.live_message()];
         assert_eq!(seen, [status("a", "offline"), status("a", "online")]);
     }
 }
@@ -99,11 +99,11 @@ fn a_frozen_broker_leaves_no_will_of_a_client_that_is_back_elsewhere() {
     let old = ["back", "gone"].map(|name| device(&brokers[1], name));
     brokers[1].process.signal("STOP");
     let _back = announced(&brokers[0], "back");
-    assert_eq!(watcher.message(), status("back", "online"));
-    assert_eq!(watcher.message(), status("gone", "offline"));
+    assert_eq!(watcher.live_message(), status("back", "online"));
+    assert_eq!(watcher.live_message(), status("gone", "offline"));
     brokers[1].process.signal("CONT");
     old.into_iter().for_each(|mut client| client.until_closed());
     let _last = announced(&brokers[1], "last");
-    assert_eq!(watcher.message(), status("last", "online"));
+    assert_eq!(watcher.live_message(), status("last", "online"));
     assert_eq!(watch(&brokers[1], "late", "status/back").message(), status("back", "online"));
 }

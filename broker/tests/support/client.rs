@@ -243,6 +243,16 @@ impl Client {
         message_of(&self.expect(PUBLISH))
     }
 
+    /// The next message without RETAIN. A new subscriber of a slow cluster can get a retained copy too.
+    pub(crate) fn live_message(&mut self) -> (String, Vec<u8>) {
+        loop {
+            let packet = self.expect(PUBLISH);
+            if packet.first & 1 == 0 {
+                return message_of(&packet);
+            }
+        }
+    }
+
     /// The next message, if it comes before the answer to a PINGREQ.
     pub(crate) fn message_before_ping(&mut self) -> Option<(String, Vec<u8>)> {
         self.send(&request::PINGREQ);
