@@ -19,6 +19,7 @@ use crate::support::client::Client;
 use crate::support::node::policy;
 
 /// Each user has the topics below its name and its client identifier, which must be its name.
+/// All but `pinned` may also use HTTP.
 fn own_topics(users: &[&str]) -> Policy {
     let acls = ["%u/#", "by-id/%c"].map(|topic| {
         AclType::ALL.map(|acl_type| Acl { acl_type, topic: topic.into(), priority: 0, allow: true })
@@ -27,6 +28,9 @@ fn own_topics(users: &[&str]) -> Policy {
     let records = all.records().records().map(|record| match (**record).clone() {
         Record::Client(mut client) => {
             client.client_ids = vec![ClientIdPattern::parse(&client.username)];
+            if client.username != "pinned" {
+                client.client_ids.insert(0, ClientIdPattern::parse("#http"));
+            }
             Record::Client(client)
         }
         Record::Role(role) => Record::Role(Role { acls: acls.concat(), ..role }),
@@ -42,7 +46,7 @@ fn basic(login: &str) -> String {
 #[test]
 fn each_request_on_a_proxys_connection_has_the_rights_and_keys_of_its_own_login() {
     let Some(brokers) = brokers(1, |_| {}) else { return };
-    let (broker, both) = (&brokers[0], own_topics(&["pump", "fan"]));
+    let (broker, both) = (&brokers[0], own_topics(&["pump", "fan", "pinned"]));
     broker.change_policy(&policy(&["pump"]), &both);
     broker.until_enforced(&both.revision().to_string());
     let mut device = broker.plain("pump");
@@ -62,6 +66,7 @@ fn each_request_on_a_proxys_connection_has_the_rights_and_keys_of_its_own_login(
     check(&proxy.ask("POST /topics/fan/a", ""), 401, "www-authenticate: Basic");
     proxy.until_closed();
     check(&Raw::to(address).ask("POST /topics/fan/a", &basic("fan:guess")), 401, "wrong");
+    check(&Raw::to(address).ask("POST /topics/pinned/a", &basic("pinned:secret")), 403, "#http");
     assert_eq!((&*device.message().0, device.message_before_ping()), ("pump/a", None));
     let mut impostor = Client::plain(broker.process.listener("plain"));
     assert_eq!(impostor.connect("#http", Some("pump"), b"secret"), 0x85);

@@ -64,7 +64,7 @@ pub(super) mod of_caller {
     pub(crate) const TAKES_NO_KEY: &str =
         "messages to $delayed and $CONTROL take no Idempotency-Key: send it without one";
     pub(crate) const NEEDS_UPGRADE: &str =
-        "keys and delays need feature level 8: try again when all brokers are upgraded";
+        "idempotency keys need feature level 8: try again when all brokers are upgraded";
 
     pub(crate) const fn by_listener(code: ReasonCode) -> &'static str {
         match code {

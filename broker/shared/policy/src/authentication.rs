@@ -1,7 +1,5 @@
 //! May this client connect? Cheap checks first, the password last and apart. Pure.
 
-use mqtt_protocol::types::ClientId;
-
 use crate::password::PasswordHash;
 use crate::realm;
 use crate::snapshot::Policy;
@@ -176,8 +174,7 @@ impl Policy {
         };
         if client.disabled {
             Err(RefusalReason::Suspended)
-        } else if client.allows_client_id(client_id) || client_id == ClientId::HTTP {
-            // A caller by HTTP chooses no identifier, and can take over nobody.
+        } else if client.allows_client_id(client_id) {
             Ok(())
         } else {
             Err(RefusalReason::ClientIdNotAllowed)

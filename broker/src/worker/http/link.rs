@@ -72,6 +72,10 @@ impl Link {
                 let text = "log in: send Authorization (Basic or Bearer), or a client certificate";
                 Err(Answer::new(StatusCode::UNAUTHORIZED, text))
             }
+            Err(Answer { status, message, .. }) if status == StatusCode::FORBIDDEN => {
+                let id = ClientId::HTTP;
+                Err(Answer::new(status, format!("{message} (the client identifier is {id})")))
+            }
             answer => answer.map(|()| link),
         }
     }

@@ -140,8 +140,8 @@ impl Engine {
 }
 
 impl DurablePart {
-    /// Whether all brokers know callers and their keys.
-    pub(in crate::engine) fn knows_callers(&self) -> bool {
+    /// Whether all brokers know idempotency keys.
+    pub(in crate::engine) fn knows_keys(&self) -> bool {
         self.proposer().is_some_and(|durable| durable.store.has_feature(Feature::IdempotencyKeys))
     }
 }

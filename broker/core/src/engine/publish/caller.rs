@@ -40,8 +40,7 @@ impl Engine {
                     Some(_) if is_delayed || meant.topic.starts_with(CONTROL_PREFIX) => {
                         (ReasonCode::TopicNameInvalid, of_caller::TAKES_NO_KEY)
                     }
-                    // An older broker would judge a caller's due message differently.
-                    _ if (is_delayed || key.is_some()) && !self.durable.knows_callers() => {
+                    Some(_) if !self.durable.knows_keys() => {
                         (ReasonCode::ImplementationSpecificError, of_caller::NEEDS_UPGRADE)
                     }
                     Some(key) => return self.take_keyed(now, id, session, &meant, key),
