@@ -155,9 +155,11 @@ impl Compiler {
         true
     }
 
-    /// Whether brokers have answered, and the cluster has not reached this feature level.
-    pub(crate) const fn is_below(&self, level: u32) -> bool {
-        self.level_lowest.is_some() && self.level_reached < level
+    /// Why the cluster is below this feature level; `None` if it isn't, or no broker has answered.
+    pub(crate) fn why_below(&self, level: u32) -> Option<ProblemReason> {
+        let lowest = self.level_lowest.filter(|_| self.level_reached < level)?;
+        let rises = lowest >= level && self.wanted.level_max.is_none_or(|max| max >= level);
+        Some(if rises { ProblemReason::Propagating } else { ProblemReason::BrokersTooOld })
     }
 
     fn support(&self, kind: &Kind) -> Support {

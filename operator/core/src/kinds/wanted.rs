@@ -56,7 +56,7 @@ impl Wanted {
         folder: &Path,
         find: Find<'_>,
     ) -> Self {
-        let level_max = objects.first().and_then(|_| cluster.level_cap());
+        let level_max = cluster.level_cap();
         let cluster_id = cluster.cluster_id.clone();
         let mut wanted = Self { cluster_id, is_complete: true, level_max, ..Self::default() };
         let mut objects: Vec<_> = objects.iter().collect();

@@ -29,8 +29,8 @@ pub struct Compiler {
     records: RecordSet,
     /// Whether the cluster has sources of identity. They add members to groups.
     pub(crate) has_sources: bool,
-    /// Whether the brokers are too old for the action `Replay`.
-    pub(crate) holds_back_replay: bool,
+    /// Why the brokers don't take the action `Replay`, if they don't.
+    pub(crate) holds_back_replay: Option<ProblemReason>,
 }
 
 impl Compiler {
@@ -120,7 +120,7 @@ fn object_name(acl: &MqttAcl) -> &str {
 fn contributions<'a>(
     input: &PolicyInput<'a>,
     directory: &Directory<'_>,
-    holds_back_replay: bool,
+    holds_back_replay: Option<ProblemReason>,
 ) -> (Vec<Contribution<'a>>, BTreeMap<String, AclFacts>) {
     let mut contributions = Vec::new();
     let mut all_facts = BTreeMap::new();
@@ -142,8 +142,8 @@ fn contributions<'a>(
             // Fail-safe: what is not understood as a whole grants nothing, but still denies.
             rules.retain(|rule| !rule.allows());
         }
-        if holds_back_replay {
-            facts.problems.extend(hold_back_replay(&mut rules));
+        if let Some(reason) = holds_back_replay {
+            facts.problems.extend(hold_back_replay(&mut rules, reason));
         }
         facts.subjects = subjects.users.len();
         contributions.push(Contribution { name, rules, subjects });

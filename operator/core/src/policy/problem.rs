@@ -105,6 +105,8 @@ pub enum ProblemReason {
     LimitReached,
     /// The brokers lack the feature level for it.
     BrokersTooOld,
+    /// The brokers are about to reach the feature level, as in a new cluster.
+    Propagating,
 }
 
 impl ProblemReason {
@@ -161,6 +163,7 @@ impl ProblemReason {
             Self::SecretIncomplete => "SecretIncomplete",
             Self::LimitReached => "LimitReached",
             Self::BrokersTooOld => "BrokersTooOld",
+            Self::Propagating => "Propagating",
         }
     }
 }

@@ -84,16 +84,19 @@ fn check_rule<'a>(index: usize, rule: &'a AclRule, problems: &mut Vec<Problem>) 
 }
 
 /// Takes the action `Replay` out of the rules, and says so if one has it. Nobody may replay then.
-pub(super) fn hold_back_replay(rules: &mut [ValidRule<'_>]) -> Option<Problem> {
+pub(super) fn hold_back_replay(
+    rules: &mut [ValidRule<'_>],
+    reason: ProblemReason,
+) -> Option<Problem> {
     let index = rules.iter().find(|rule| rule.actions.contains(&RuleAction::Replay))?.index;
     for rule in rules {
         rule.actions.retain(|action| *action != RuleAction::Replay);
     }
-    let message = format!(
-        "spec.rules[{index}]: Replay waits for feature level {REPLAY_LEVEL}: upgrade all brokers, \
-         and {REMOVE_CAP} if it is set. The other actions don't wait"
-    );
-    Some(Problem::new(ProblemReason::BrokersTooOld, message))
+    let mut message = format!("spec.rules[{index}]: Replay waits for feature level {REPLAY_LEVEL}");
+    if reason == ProblemReason::BrokersTooOld {
+        message += &format!(": upgrade all brokers, and {REMOVE_CAP} if it is set");
+    }
+    Some(Problem::new(reason, message + ". The other actions don't wait"))
 }
 
 pub(super) fn is_subscription(action: RuleAction) -> bool {

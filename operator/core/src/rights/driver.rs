@@ -15,7 +15,7 @@ use crate::cluster::ValidatedCluster;
 use crate::kinds::{self, Copies, Reports, Stock, Wanted};
 use crate::policy::{
     CompiledPolicy, Compiler, DATED_CERTIFICATES_LEVEL, EnforcedRecords, Home, PolicyInput,
-    Progress, Provenances, REPLAY_LEVEL, UserInput,
+    ProblemReason, Progress, Provenances, REPLAY_LEVEL, UserInput,
 };
 
 /// How long statuses may wait for a change to arrive, so that an edit costs one write.
@@ -130,7 +130,7 @@ impl Driver {
             .iter()
             .flat_map(|acl| &acl.spec.rules)
             .any(|rule| rule.actions.contains(&RuleAction::Replay));
-        self.compiler.holds_back_replay = self.must_hold_back_replay();
+        self.compiler.holds_back_replay = self.why_replay_waits();
         let compiled = self.compiler.compile(&PolicyInput {
             namespace: &cluster.namespace,
             cluster: &cluster.name,
@@ -243,11 +243,11 @@ impl Driver {
         self.compiled.is_none()
             || self.is_dated != self.wants_dates(cluster)
             || self.compiler.has_sources == cluster.authentication.is_empty()
-            || self.compiler.holds_back_replay != self.must_hold_back_replay()
+            || self.compiler.holds_back_replay != self.why_replay_waits()
     }
 
-    const fn must_hold_back_replay(&self) -> bool {
-        self.names_replay && self.integrations.is_below(REPLAY_LEVEL)
+    fn why_replay_waits(&self) -> Option<ProblemReason> {
+        self.integrations.why_below(REPLAY_LEVEL).filter(|_| self.names_replay)
     }
 
     /// An external authority may have issued a certificate before its user existed, so its certificates get no date.
@@ -265,7 +265,7 @@ impl Driver {
         let mut levels = survey.answers.values().map(|status| status.cluster_feature_level);
         let is_news = !self.knows_dates && levels.any(|level| level >= DATED_CERTIFICATES_LEVEL);
         self.knows_dates |= is_news;
-        is_news || self.compiler.holds_back_replay != self.must_hold_back_replay()
+        is_news || self.compiler.holds_back_replay != self.why_replay_waits()
     }
 
     /// Notes the revisions that the brokers enforce.

@@ -269,11 +269,13 @@ fn replay_waits_for_its_feature_level_and_the_other_actions_do_not() {
     };
     let mut world = World::new();
     compile(&mut world);
-    for (level, replays, reason) in [
-        (1, false, "BrokersTooOld"),
-        (REPLAY_LEVEL - 1, false, "BrokersTooOld"),
-        (REPLAY_LEVEL, true, "Propagating"),
+    for (known, level, replays, reason) in [
+        (1, 1, false, "BrokersTooOld"),
+        (REPLAY_LEVEL - 1, REPLAY_LEVEL - 1, false, "BrokersTooOld"),
+        (REPLAY_LEVEL, REPLAY_LEVEL - 1, false, "Propagating"),
+        (REPLAY_LEVEL, REPLAY_LEVEL, true, "Propagating"),
     ] {
+        world.survey.answers.values_mut().for_each(|broker| broker.feature_level = known);
         world.broker("b-1").cluster_feature_level = level;
         assert!(
             world.driver.learn_level(&world.survey) && world.driver.must_compile(&world.cluster)

@@ -11,6 +11,7 @@ use operator_core::cluster::refused::refuse_spec;
 use operator_core::cluster::status::{self, SOURCES_ANSWER, StatusInput};
 use operator_core::condition::{is_true, keep_transition_times, stall};
 use operator_core::membership::Step;
+use operator_core::policy::ProblemReason::Propagating;
 use operator_core::rollout::{Decision, NextStep, Observed, Wanted};
 
 use super::super::console::human;
@@ -263,7 +264,7 @@ impl ClusterTask {
             }
         }
         for (name, facts) in &compiled.acls {
-            for problem in &facts.problems {
+            for problem in facts.problems.iter().filter(|it| it.reason != Propagating) {
                 lines.insert(format!("MqttAcl {name} is not in force: {problem}"));
             }
             for conflict in &facts.conflicts {
