@@ -15,7 +15,7 @@ use test_servers::hs256;
 
 use super::{Curl, Raw, brokers, check};
 use crate::console::ask;
-use crate::support::client::Client;
+use crate::support::client::DISCONNECT;
 use crate::support::node::policy;
 
 /// Each user has the topics below its name and its client identifier, which must be its name.
@@ -68,8 +68,6 @@ fn each_request_on_a_proxys_connection_has_the_rights_and_keys_of_its_own_login(
     check(&Raw::to(address).ask("POST /topics/fan/a", &basic("fan:guess")), 401, "wrong");
     check(&Raw::to(address).ask("POST /topics/pinned/a", &basic("pinned:secret")), 403, "#http");
     assert_eq!((&*device.message().0, device.message_before_ping()), ("pump/a", None));
-    let mut impostor = Client::plain(broker.process.listener("plain"));
-    assert_eq!(impostor.connect("#http", Some("pump"), b"secret"), 0x85);
 
     let [deleted, drained] = [&fan, &pump].map(|login| {
         let mut kept = Raw::to(address);
@@ -116,4 +114,19 @@ fn certificates_and_tokens_log_in_and_revocations_and_bans_hold() {
         let mut proxy = Raw::to(broker.process.listener("http"));
         check(&proxy.ask(&request, &basic("pump:secret")), status, text);
     }
+}
+
+#[test]
+fn an_mqtt_client_with_the_callers_identifier_keeps_its_session_beside_them() {
+    let Some(brokers) = brokers(1, |_| {}) else { return };
+    let (broker, login) = (&brokers[0], basic("pump:secret"));
+    let mut namesake = broker.plain("#http");
+    namesake.subscribe("pump/a", 0);
+    for _ in 0..2 {
+        let mut caller = Raw::to(broker.process.listener("http"));
+        check(&caller.ask("POST /topics/pump/a", &login), 200, "");
+        assert_eq!(namesake.message().0, "pump/a");
+    }
+    let _successor = broker.plain("#http");
+    assert_eq!(namesake.expect(DISCONNECT).body[0], 0x8E);
 }

@@ -101,14 +101,11 @@ impl Engine {
         }
         let client_id = match is_client_id_assigned {
             true => self.assign_client_id(slot_of(id)),
+            false if self.callers.contains_key(&id) => ClientId::http(),
             false => ClientId::new(connect.client_id),
         };
         let prefix = self.listeners().options_of(slot_of(id)).required_client_id_prefix.as_deref();
-        if client_id.is_http() {
-            if !self.callers.contains_key(&id) {
-                return Err(ReasonCode::ClientIdentifierNotValid.into());
-            }
-        } else if prefix.is_some_and(|prefix| !client_id.as_str().starts_with(prefix)) {
+        if prefix.is_some_and(|it| !client_id.is_http() && !client_id.as_str().starts_with(it)) {
             return Err(Fault::IdPrefix);
         }
         self.check_bans(now, id, &client_id, None)?;
@@ -153,8 +150,7 @@ impl Engine {
         }
         if self.config.options(state.listener).username_as_client_id && !pending.client_id.is_http()
         {
-            let name = realm::name_of(identity.username.as_deref());
-            let Some(name) = name.filter(|name| *name != ClientId::HTTP) else {
+            let Some(name) = realm::name_of(identity.username.as_deref()) else {
                 let reason = "the listener takes the user name as client identifier, and got none";
                 self.note(now, connection, ClientEventKind::Refused, reason);
                 return self.turn_away(now, connection, ReasonCode::NotAuthorized);

@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::num::{NonZeroU16, NonZeroU32};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use serde::{Deserialize, Serialize};
 
@@ -13,14 +13,22 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ClientId(Arc<str>);
 
+static OF_CALLERS: LazyLock<ClientId> = LazyLock::new(|| ClientId::new(ClientId::HTTP));
+
 impl ClientId {
     /// The identifier of everybody who comes by HTTP. It holds a wildcard, so no rule with `%c` matches it.
     pub const HTTP: &str = "#http";
 
-    /// Whether it is [`Self::HTTP`].
+    /// [`Self::HTTP`] for a caller. It never leaves its broker.
+    #[must_use]
+    pub fn http() -> Self {
+        Self::clone(&OF_CALLERS)
+    }
+
+    /// Whether it comes from [`Self::http`]. An MQTT client may choose the same text, and is no caller.
     #[must_use]
     pub fn is_http(&self) -> bool {
-        self.as_str() == Self::HTTP
+        Arc::ptr_eq(&self.0, &OF_CALLERS.0)
     }
 
     /// Wraps an identifier that the codec has validated.
