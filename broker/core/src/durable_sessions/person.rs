@@ -83,7 +83,7 @@ impl SessionStore {
         if number == SHARDS {
             return self.feeds().search(person, client_id, seq);
         }
-        let mut search = QueueSearch::default();
+        let (mut search, streams, mut chunk) = (QueueSearch::default(), self.streams(), None);
         let (mut key, mut seq, mut work, mut bytes) = (client_id.to_owned(), seq, 0, 0);
         while work < STEP_WORK && bytes < STEP_BYTES {
             let (shard, mut waiting) = (self.shard_at(number), Vec::new());
@@ -91,7 +91,7 @@ impl SessionStore {
             if let Some(record) = shard.get(&key) {
                 (is_own, attachment) =
                     (is_user(person, record.username.as_deref()), record.attachment);
-                if is_own || !person.topics.is_empty() {
+                if is_own || !person.topics.is_empty() || !streams.is_empty() {
                     record.read(seq..u64::MAX, STEP_WORK - work, &mut waiting);
                 }
             }
@@ -112,11 +112,14 @@ impl SessionStore {
                 }
                 seq = outbound.seq + 1;
                 let Some(stored) = outbound.message else { continue };
-                let message = stored.load()?;
+                let (message, reader) = (stored.load()?, outbound.reader.as_deref());
                 bytes += message.bytes();
                 if is_own || has_topic(person, message.topic()) {
                     seqs.push(outbound.seq);
                     search.found.push((place, message));
+                } else if streams.has_erased(reader, &message, &mut chunk, &mut bytes)? {
+                    // It may be another user's, so no export shows it.
+                    seqs.push(outbound.seq);
                 }
             }
             if !seqs.is_empty() {

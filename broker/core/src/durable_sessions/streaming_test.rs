@@ -1,5 +1,6 @@
 //! Streams in the state machine.
 
+use std::borrow::Cow;
 use std::ops::Range;
 use std::task::{Poll, Waker};
 
@@ -8,10 +9,13 @@ use broker_admin_api::{PersonRequest, PersonStep};
 use super::OperationOutcome::{Done, Refused, Stale};
 use super::testing::*;
 use super::*;
+use crate::codec::UserProperties;
 use crate::feed::{FeedSpec, Stamp};
 use crate::feeds::FeedOperation;
-use crate::streams::{Read, STREAMS_SHARD, StreamOperation, StreamSpec, StreamStats};
-use crate::types::QoS;
+use crate::router::Message;
+use crate::session::ReaderTag;
+use crate::streams::{ID_PROPERTY, Read, STREAMS_SHARD, StreamOperation, StreamSpec, StreamStats};
+use crate::types::{Millis, QoS};
 
 /// The stream `s`. At 64,000 bytes a chunk has about 25 of the tests' messages.
 fn spec(bytes_max: u64) -> StreamSpec {
@@ -256,4 +260,44 @@ fn an_erasure_keeps_all_other_messages_in_place_and_a_late_one_brings_nothing_ba
     let (_, of_bob) = search(&machine, "bob");
     fill(&mut machine, 64..99);
     assert_eq!(commit(&mut machine, of_bob), [Done, Done, Stale], "the tail was sealed");
+}
+
+#[test]
+fn an_erasure_reaches_a_readers_queued_copies_outside_the_users_topics() {
+    let mut machine = filled(spec(64_000), 0..63);
+    let (session, text) = (session("r", machine.attach("r")), "$stream/s/@first/#");
+    let reader = Cow::Owned(ReaderState {
+        tag: ReaderTag::new(text, ""),
+        selection: Selection {
+            stream: "s".into(),
+            incarnation: 1,
+            group: None,
+            filter: "#".into(),
+        },
+        options: Default::default(),
+        id: None,
+        past_id: 0,
+        position: Position::default(),
+    });
+    machine.one(Operation::Reading(ReadingOperation::Open { session, reader, goes_on: false }));
+    let (ids, _) = read(&machine, 0);
+    for at in [0_usize, 2, 40, 60, 62] {
+        let (plain, id) =
+            (message("t/all", &at.to_string(), QoS::AtLeastOnce), ids[at].to_string());
+        let pairs = [(ID_PROPERTY, id.as_str())];
+        let mut packet = plain.publish().unwrap();
+        packet.properties.user_properties = UserProperties::from_pairs(&pairs);
+        let copy = Message::new(&packet, Millis::NEVER).unwrap();
+        let messages = vec![(at as u64, MessageForm::of(&copy))];
+        let window = ReadingOperation::Fill { session, text, messages, to: None };
+        assert_eq!(machine.one(Operation::Reading(window)), Done);
+    }
+    // `forget` commits the streams' steps before it searches the queues.
+    for listed in [14, 0] {
+        machine.restore();
+        let (count, operations) = search(&machine, "ann");
+        assert_eq!(count, listed);
+        commit(&mut machine, operations);
+    }
+    assert_eq!(machine.payloads("r"), ["2", "62"]);
 }

@@ -31,6 +31,9 @@ use crate::topic::FilterTrie;
 use signal::Signal;
 use stream::Stream;
 
+/// The User Property that tells a reader a message's identifier.
+pub(crate) const ID_PROPERTY: &str = "stream-id";
+
 /// The offsets that a stream has.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Bounds {

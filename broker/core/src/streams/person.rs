@@ -3,12 +3,14 @@
 use std::sync::Arc;
 
 use broker_admin_api::{MessagePlace, PersonRequest, PersonStep};
+use broker_config::stream_address::StreamAddress;
 
 use super::records::{OpenRecords, Records};
-use super::{Health, Item, StreamOperation, StreamStore};
+use super::{Health, ID_PROPERTY, Item, StreamOperation, StreamStore};
 use crate::durable_sessions::{MessageForm, Operation, QueueSearch, SHARDS};
 use crate::person::has_topic;
 use crate::router::Message;
+use crate::session::ReaderTag;
 use crate::stored::MessageLost;
 
 /// The streams' number in [`PersonStep::Queues`]. A search begins with them, because readers and rules
@@ -42,6 +44,42 @@ impl StreamStore {
         let search = tail.map(|(first, body)| search_body(person, name, first, &body));
         Ok(QueueSearch { next, ..search.unwrap_or_default() })
     }
+
+    /// Whether a reader's queued message is the copy of an erased one. Blocks. A chunk that it loads
+    /// counts in `bytes`, and stays in `held` for the next call.
+    pub(crate) fn has_erased(
+        &self,
+        tag: Option<&str>,
+        copy: &Message,
+        held: &mut Option<Arc<Message>>,
+        bytes: &mut usize,
+    ) -> Result<bool, MessageLost> {
+        let Some((name, id)) = tag.and_then(|tag| origin(tag, copy)) else { return Ok(false) };
+        let inner = self.inner();
+        let Some(stream) = inner.state.get(name) else { return Ok(false) };
+        let chunk = stream.chunks_from(stream.seek(id)).next().cloned();
+        let Some(chunk) = chunk else { return Ok(stream.tail.read().is_erased(id)) };
+        drop(inner);
+        if chunk.head.erased == 0 || chunk.health() == Health::Lost {
+            return Ok(false);
+        }
+        let body = match chunk.in_memory() {
+            Some(body) => body,
+            None => {
+                *bytes += chunk.head.bytes as usize;
+                self.load(&chunk)?.0
+            }
+        };
+        Ok(Records::of(held.insert(body).frame()).is_erased(id))
+    }
+}
+
+/// The stream and the identifier of a message that the reader with this tag has queued.
+fn origin<'a>(tag: &'a str, copy: &Message) -> Option<(&'a str, u64)> {
+    let address = StreamAddress::parse(ReaderTag::split(tag)?.1)?.ok()?;
+    let properties = copy.publish()?.properties.user_properties;
+    let (_, id) = properties.iter().find(|(name, _)| *name == ID_PROPERTY)?;
+    Some((address.stream, id.parse().ok()?))
 }
 
 fn search_body(person: &PersonRequest, stream: &str, first: u64, body: &Message) -> QueueSearch {

@@ -87,6 +87,11 @@ impl<'a> Records<'a> {
         })
     }
 
+    /// Whether only the identifier is left of this message.
+    pub(super) fn is_erased(self, id: u64) -> bool {
+        self.record(self.count_below(id)) == id.to_le_bytes().as_slice()
+    }
+
     pub(super) fn erased(self) -> u64 {
         (0..self.count()).filter(|at| self.record(*at).len() == ID_BYTES).count() as u64
     }

@@ -18,13 +18,10 @@ use crate::engine::parts::{Outputs, Proposals};
 use crate::engine::trace::Lost;
 use crate::router::Message;
 use crate::session::{ReaderTag, SessionSlot, Since};
-use crate::streams::Item;
+use crate::streams::{ID_PROPERTY as ID, Item};
 use crate::types::{Millis, PacketId, QoS, SubscriptionId};
 
-/// The User Property with a message's identifier.
-const ID: &str = "stream-id";
-
-/// That with the number of messages that retention has removed before this one could be read.
+/// The User Property with the number of messages that retention has removed before this one could be read.
 const MISSED: &str = "stream-missed";
 
 /// That which counts the deliveries of a group's message, from the second on.
