@@ -51,6 +51,12 @@ pub enum AloneError {
         /// Why.
         source: FeedError,
     },
+    /// A stream is not in force, so it would miss acknowledged messages.
+    #[error("the streams can't start: {reason}")]
+    Streams {
+        /// Why.
+        reason: String,
+    },
     /// The workers don't enforce it.
     #[error("the workers did not take the policy over in time")]
     NotEnforced,

@@ -60,7 +60,9 @@ impl FileStore {
         let files = &state.files;
         let inherited = self.integrations.inherit(&files.integrations.bridges, queues).await;
         inherited.map_err(|source| AloneError::Queues { source })?;
-        self.enforce(files, &files.actor(), records).await
+        self.enforce(files, &files.actor(), records).await?;
+        let problem = self.integrations.stream_status().into_iter().find_map(|it| it.problem);
+        problem.map_or(Ok(()), |reason| Err(AloneError::Streams { reason }))
     }
 
     /// Reads the files again, or other files in their place, and says whether they are in force.

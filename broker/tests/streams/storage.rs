@@ -8,6 +8,7 @@ use broker_admin_api::path;
 use serde_json::{Value, json};
 
 use super::rig::{Listening, ROOMY, Reader, add_streams, publish, single, table};
+use crate::rules::single::Single;
 use crate::support::broker::Broker;
 use crate::support::disk::SmallDisk;
 use crate::support::eventually;
@@ -210,4 +211,14 @@ fn an_idle_broker_drops_what_is_past_the_age_and_frees_its_files() {
     let metric = |name| number(broker.alone.metrics, name);
     eventually("chunks are written", || metric("durable_spilled_bytes_total") > 0);
     eventually("nothing is left", || metric(MESSAGES) + metric("durable_spill_bytes") == 0);
+}
+
+#[test]
+fn a_stand_alone_broker_does_not_start_without_its_streams() {
+    // Together they are too long for one entry of the log.
+    let topics: Vec<String> = (0..64).map(|at| format!("{at:01000}")).collect();
+    let stream = |at: u32| format!("[[stream]]\nname = \"s{at}\"\ntopics = {topics:?}\n{ROOMY}\n");
+    let mut broker = Single::new(&(0..132).map(stream).collect::<String>());
+    broker.alone.start();
+    broker.alone.wait_for_end("the streams can't start");
 }
