@@ -131,7 +131,9 @@ impl Message {
     /// The message of a line, with this one's QoS and retain flag as defaults.
     pub(super) fn of_line(&self, text: &[u8]) -> Result<Self, Answer> {
         let unreadable = |error: serde_json::Error| {
-            Answer::bad(format!("the line is no message in JSON: {:.300}", error.to_string()))
+            let advice = "send one object a line (with curl, by --data-binary)";
+            let why = error.to_string();
+            Answer::bad(format!("the line is no message in JSON: {why:.300}; {advice}"))
         };
         let line: Line<'_> = serde_json::from_slice(text).map_err(unreadable)?;
         let payload = match (line.payload.map(RawValue::get), line.payload_base64) {
