@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use base64::Engine as _;
-use broker_config::stream_address::StreamAddress;
 use mqtt_client::{
     Ack, Error, LEVELS_MAX, Message, Packet, PacketId, QoS, ReasonCode, TopicFilter, TopicName,
     request,
@@ -37,7 +36,7 @@ fn refused(
 ) -> anyhow::Error {
     let hint = match reason {
         ReasonCode::NotAuthorized if !words.starts_with(": extension ") => {
-            format!(": `can {} {action} TOPIC` names the rule{words}", login.user)
+            format!("{words}; `can {} {action} TOPIC` names the rule", login.user)
         }
         _ => words,
     };
@@ -185,9 +184,7 @@ async fn listen(
                 let mut verdicts = args.filters.iter().zip(ack.reason_codes.iter());
                 if let Some((filter, reason)) = verdicts.find(|(_, reason)| reason.is_error()) {
                     let words = words(ack.reason_string);
-                    let action =
-                        StreamAddress::parse(filter).map_or("subscribe", |_| "subscribe|replay");
-                    return Err(refused(&args.login, action, filter, reason, words));
+                    return Err(refused(&args.login, "subscribe", filter, reason, words));
                 }
                 session.progress.note(&format!("subscribed to {}", args.filters.join(", ")));
                 None

@@ -52,8 +52,8 @@ pub(super) async fn read(
 }
 
 async fn print(session: &Session, brokers: &Lasting, args: &ReadArgs) -> Result<()> {
-    let (mut start, mut left, mut told) =
-        (args.start.clone(), args.count.unwrap_or(u64::MAX), String::new());
+    let wanted = args.count.unwrap_or(u64::MAX);
+    let (mut start, mut left, mut told) = (args.start.clone(), wanted, String::new());
     loop {
         let query = StreamQuery {
             name: args.name.clone(),
@@ -75,7 +75,7 @@ async fn print(session: &Session, brokers: &Lasting, args: &ReadArgs) -> Result<
                 (start, told) = (page.next, String::new());
                 match (page.more, args.follow) {
                     (true, _) => continue,
-                    (false, false) => return Ok(()),
+                    (false, false) => break,
                     (false, true) => {}
                 }
             }
@@ -88,6 +88,12 @@ async fn print(session: &Session, brokers: &Lasting, args: &ReadArgs) -> Result<
         }
         tokio::time::sleep(POLL_EVERY).await;
     }
+    if left == wanted {
+        let filter = args.filter.as_deref().unwrap_or("#");
+        let (start, end) = (&args.start, args.end.as_deref().unwrap_or("now"));
+        session.progress.note(&format!("no message from {start} to {end} matches {filter:?}"));
+    }
+    Ok(())
 }
 
 fn line(message: &StreamMessage) -> String {
