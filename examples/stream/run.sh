@@ -9,9 +9,11 @@ secret=$DUNLIN_STATE/secrets/gateway-mqtt
 
 # post KEY TOPIC PAYLOAD
 post() {
+  printf 'POST %s %s: ' "$2" "$3"
   curl --silent --show-error --fail --retry 5 --noproxy '*' --cacert "$secret/ca.crt" \
     --user "gateway:$(cat "$secret/password")" --header "Idempotency-Key: $1" --data "$3" \
-    --output answer.log --write-out "POST $2 $3: %{http_code}\n" "https://$web/topics/$2?qos=1"
+    --output answer.log --write-out '%{http_code} ' "https://$web/topics/$2?qos=1"
+  cat answer.log
 }
 # receive USER COUNT FILTER
 receive() { mqtt-operator ctl subscribe --user "$1" --count "$2" --timeout 60s "$3" 2>&1; }
