@@ -36,6 +36,9 @@ pub enum AddressError {
     /// The start has not come yet.
     #[error("the start lies in the future; give a past time or identifier, or new")]
     Future,
+    /// The number is a recent time in a coarser unit.
+    #[error("the number looks like Unix seconds or milliseconds; give microseconds, 16 digits")]
+    Unit,
     /// Something but `wrap` follows the comma.
     #[error("the only option of a start is wrap, as in @first,wrap")]
     Option,
@@ -81,11 +84,15 @@ impl Start {
     /// The start, if it has come at `now`, in Unix milliseconds.
     ///
     /// # Errors
-    /// It lies more than a minute ahead.
-    pub const fn reached_at(self, now: u64) -> Result<Self, AddressError> {
+    /// It lies more than a minute ahead, or has the wrong unit.
+    pub fn reached_at(self, now: u64) -> Result<Self, AddressError> {
+        let is_recent = |millis: u64| millis.abs_diff(now) < now / 2;
         match self {
             Self::From(id) if id / 1_000 > now.saturating_add(AHEAD_MILLIS_MAX) => {
                 Err(AddressError::Future)
+            }
+            Self::From(id) if is_recent(id) || is_recent(id.saturating_mul(1_000)) => {
+                Err(AddressError::Unit)
             }
             _ => Ok(self),
         }

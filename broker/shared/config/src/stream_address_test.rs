@@ -69,3 +69,10 @@ fn a_start_may_lie_a_minute_ahead() {
     assert_eq!(reached("2026-12-01T08:01:00Z"), Ok(()));
     assert_eq!(reached("2026-12-01T08:01:01Z"), Err(AddressError::Future));
 }
+
+#[test]
+fn unix_seconds_and_milliseconds_do_not_replay_everything() {
+    let reached = |number| Start::From(number).reached_at(NOW).map(drop);
+    assert_eq!([NOW / 1_000 - 60, NOW - 60].map(reached), [Err(AddressError::Unit); 2]);
+    assert_eq!([0, 1, NOW * 1_000].map(reached), [Ok(()); 3]);
+}

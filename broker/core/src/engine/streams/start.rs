@@ -9,7 +9,7 @@ use crate::durable_sessions::{Position, ReaderState, Selection};
 use crate::engine::Engine;
 use crate::engine::reason::Fault;
 use crate::session::{ReaderTag, SessionSlot, Subscription};
-use crate::streams::{StreamStats, StreamStore};
+use crate::streams::{StreamSpec, StreamStats, StreamStore};
 use crate::topic::is_shared;
 use crate::types::{Millis, QoS};
 
@@ -67,6 +67,15 @@ fn resumes_too_late(address: &StreamAddress<'_>, stats: &StreamStats) -> bool {
     matches!(address.start, Some(Start::From(id)) if !is_time && (2..oldest).contains(&id))
 }
 
+/// Whether the filter begins with a start that lacks its `@`, and with none of the stream's topics.
+fn lacks_at_sign(streams: &StreamStore, address: &StreamAddress<'_>, filter: &str) -> bool {
+    let first = filter.split('/').next().unwrap_or_default();
+    let begins_so =
+        |kept: &String| kept.starts_with(['+', '#']) || kept.split('/').next() == Some(first);
+    let keeps = |it: &StreamSpec| it.name == address.stream && it.filters.iter().any(begins_so);
+    address.start.is_none() && first.parse::<Start>().is_ok() && !streams.specs().iter().any(keeps)
+}
+
 fn position_at(streams: &StreamStore, name: &str, least_id: Option<u64>, end: u64) -> Position {
     let offset = least_id.and_then(|id| streams.seek(name, id)).map_or(end, |it| it.min(end));
     Position { offset, least_id: least_id.unwrap_or(0), missed: 0 }
@@ -101,6 +110,9 @@ impl Engine {
             let why = format!("there is no stream {name:?}: declare it, or correct the name");
             return Err((ReasonCode::ImplementationSpecificError, why));
         };
+        if lacks_at_sign(streams, &address, &filter) {
+            return Err(invalid("put @ before the start, as in $stream/NAME/@first/#"));
+        }
         let mut position = position_at(streams, name, start.least_id(now.0), stats.bounds.end);
         let has_begun = start == Start::New || !is_member && resumes_too_late(&address, &stats);
         if has_begun && start != Start::New {

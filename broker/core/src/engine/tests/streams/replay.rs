@@ -65,6 +65,7 @@ fn a_refusal_gives_its_reason_in_suback_and_in_the_log() {
         ("$stream/s/@frist/#", 0x8F, "start at first"),
         ("$stream/s/@2999-01-01T00:00:00Z/#", 0x8F, "future"),
         ("$stream/s/@new/$share/g/#", 0x8F, "group first"),
+        ("$stream/s/first/#", 0x8F, "put @"),
         (FIRST, 0x87, "Replay"),
         ("$share/g/$stream/s/#", 0x87, "Replay"),
     ] {
