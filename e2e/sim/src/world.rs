@@ -36,7 +36,8 @@ const LEAVES_PERCENT: u64 = 25;
 /// One of so many seeds has feeds, unless its sessions are in memory.
 const FEEDS_EVERY: u64 = 4;
 
-/// Of every eight seeds, these have streams, unless their sessions are in memory.
+/// Of every sixteen seeds, these have streams, unless their sessions are in memory. They take about
+/// twice as long.
 const STREAMS_AT: [u64; 2] = [2, 3];
 
 /// One of so many seeds has devices whose wills are checked.
@@ -118,7 +119,7 @@ async fn play(seed: u64, network: Network, history: &History) {
     spawn(keep_running(cluster.clone()));
     spawn(membership::keep(cluster.clone()));
     let has_feeds = seed % FEEDS_EVERY == FEEDS_EVERY - 1 && !is_in_memory;
-    let has_streams = STREAMS_AT.contains(&(seed % 8)) && !is_in_memory;
+    let has_streams = STREAMS_AT.contains(&(seed % 16)) && !is_in_memory;
     if let Some(missing) = begin(&cluster, &mut random, &numbers, has_feeds, has_streams).await {
         return history.violate(format!("liveness, at the beginning: {missing}"));
     }
