@@ -1,7 +1,7 @@
 //! Sinks, rules, bridges and streams on a real API server, with the rights that the chart grants.
 
 use k8s_openapi::api::core::v1::{Pod, Secret, Service};
-use operator_api::{MqttBridge, MqttRule, MqttSink, MqttStream};
+use operator_api::{MqttBridge, MqttCluster, MqttRule, MqttSink, MqttStream};
 use serde_json::{Value, json};
 
 use super::api_server::{World, clients};
@@ -52,7 +52,9 @@ async fn on_a_real_api_server_a_stream_is_ready_and_shows_its_groups() {
     let world = World::new(clients, "streams").await;
     world.brokers.set_feature_level(8);
     world.brokers.report_integrations(|one| one.stream = Some(report(false)));
-    world.apply(json!({"listeners": [{"name": "web", "port": 8444, "protocol": "https"}]})).await;
+    world.apply(json!({})).await;
+    let listeners = json!([{"name": "web", "port": 8444, "protocol": "https"}]);
+    edit(world.api::<MqttCluster>(), "fleet", json!({"spec": {"listeners": listeners}})).await;
     let running = world.start();
     world.until_ready().await;
     let (api, is_ready) = (world.api::<MqttStream>(), super::world::World::is_ready);
