@@ -335,7 +335,8 @@ async fn an_entry_waits_for_the_removal_of_one_purged_segment_and_the_others_go_
     }
     let purged = segments(directory.path())[..3].to_vec();
     let left = move || purged.iter().filter(|path| path.exists()).count();
-    let ((sender, seen), count, next) = (std::sync::mpsc::channel(), left.clone(), writer.clone());
+    let ((sender, seen), count, next) =
+        (std::sync::mpsc::sync_channel(16), left.clone(), writer.clone());
     let append_next = Box::new(move |_| {
         let tell = Box::new(move |_| sender.send(count()).unwrap());
         futures::FutureExt::now_or_never(next.append(vec![entry(5)], tell)).unwrap().unwrap();
