@@ -20,7 +20,10 @@ const MESSAGES: &str = r#"stream_messages{stream="plant"}"#;
 
 /// Brokers that have three chunks on their disks.
 fn filled(size: usize) -> Vec<Broker> {
-    let brokers = Broker::cluster_with(size, |raw| raw.sessions.durable_cache_bytes = 1);
+    fill(Broker::cluster_with(size, |raw| raw.sessions.durable_cache_bytes = 1))
+}
+
+fn fill(brokers: Vec<Broker>) -> Vec<Broker> {
     add_streams(&brokers, &table("plant", ROOMY));
     publish(&brokers[0], "plant/a", 0..COUNT);
     for broker in &brokers {
@@ -93,8 +96,10 @@ fn damage_that_a_reader_or_a_start_finds_is_repaired_from_a_peer() {
 
 #[test]
 fn a_join_finds_damage_and_gets_the_whole_stream() {
-    let mut brokers = filled(3);
-    brokers[2].process.stop();
+    // A member that is only away may still catch up from the log.
+    let (brokers, newcomer) =
+        Broker::cluster_and_newcomer(2, |raw| raw.sessions.durable_cache_bytes = 1);
+    let mut brokers = fill(brokers);
     // More entries than the log keeps behind a snapshot.
     let mut publisher = brokers[0].plain("publisher");
     for _ in 0..1_100 {
@@ -104,7 +109,9 @@ fn a_join_finds_damage_and_gets_the_whole_stream() {
         repair_by_backup(broker);
         damage(broker, number);
     }
-    brokers[2].restart();
+    brokers.push(newcomer);
+    Broker::admit_again(&brokers, 2);
+    eventually("the newcomer serves", || brokers[2].status().ready);
     eventually("the leader has repaired its copy", || {
         brokers[..2].iter().any(|broker| broker.metric(REPAIRED) == 2)
     });

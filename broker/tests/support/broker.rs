@@ -90,6 +90,16 @@ impl Broker {
         Self::founded_from(Self::unfounded(Path::new(PROGRAM), size, |_| {}), voters)
     }
 
+    /// A cluster, and a further broker that it has not admitted yet.
+    pub(crate) fn cluster_and_newcomer(
+        size: usize,
+        change: impl Fn(&mut RawConfig),
+    ) -> (Vec<Self>, Self) {
+        let mut brokers = Self::unfounded(Path::new(PROGRAM), size + 1, change);
+        let newcomer = brokers.remove(size);
+        (Self::founded_from(brokers, size), newcomer)
+    }
+
     /// Brokers whose first one makes itself a cluster as it is told; the others become voters.
     pub(crate) fn cluster_founded_by(size: usize, found: impl FnOnce(&Self)) -> Vec<Self> {
         let brokers = Self::unfounded(Path::new(PROGRAM), size, |_| {});
