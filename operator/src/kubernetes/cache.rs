@@ -18,7 +18,7 @@ const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 /// How many objects a list asks for at a time.
 const PAGE: u32 = 500;
 /// How long a watch lasts before the next one goes on from there, in seconds. One that went silent is given up 5 s later.
-const WATCH_SECONDS: u32 = 50;
+const WATCH_SECONDS: u32 = 54;
 
 /// The settings of every watch.
 pub(super) fn watch_config() -> Config {

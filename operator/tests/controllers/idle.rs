@@ -27,7 +27,7 @@ use super::world::{Running, World, run_pods};
 
 const CLUSTERS: u64 = 200;
 /// The seconds that are counted: every watch is renewed once.
-const PERIOD: u64 = 50;
+const PERIOD: u64 = 54;
 /// All clusters have this identity, so that one broker in memory can answer for them.
 const CLUSTER_ID: &str = "01KABCDEFGHJKMNPQRSTVWXYZ0";
 
