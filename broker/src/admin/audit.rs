@@ -6,8 +6,8 @@ use axum::extract::{Query, State};
 use broker_admin_api::AdminRole::Operator;
 use broker_admin_api::{AuditPage, AuditQuery, Reason, path};
 use broker_core::cluster_state::Feature;
+use broker_process::blocking::spawn_blocking;
 use broker_records::audit::{AuditEntry, Event, Trail};
-use tokio::task::spawn_blocking;
 
 use super::refusal::Refusal;
 use super::route::{Answer, Route, get};

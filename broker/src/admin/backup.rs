@@ -13,6 +13,7 @@ use broker_admin_api::{BackupHeader, Reason, Restored, path};
 use broker_backup::{BackupError, BackupReader, BackupWriter};
 use broker_cluster::{Environment as _, Process};
 use broker_core::stored::FileRange;
+use broker_process::blocking::spawn_blocking;
 use broker_records::Actor;
 use broker_records::audit::Note;
 use futures::{Stream, StreamExt as _};
@@ -178,7 +179,7 @@ async fn restore(
     }
     let (header, content) = receive(&context, options.allow_foreign, request).await?;
     let (index, term) = (header.log_index, header.log_term);
-    let checked = tokio::task::spawn_blocking(move || CheckedState::check(index, term, content));
+    let checked = spawn_blocking(move || CheckedState::check(index, term, content));
     let checked =
         checked.await.map_err(|error| Refusal::new(Reason::Internal, error.to_string()))?;
     let state = checked.map_err(|error| Refusal::new(Reason::InvalidBackup, error.to_string()))?;

@@ -9,10 +9,10 @@ use broker_admin_api::{
     CertificateList, CertificateQuery, CertificateRole, CertificateRow, Gathered, path,
 };
 use broker_certificates::Facts;
+use broker_process::blocking::spawn_blocking;
 use broker_records::Actor;
 use futures::future::try_join_all;
 use serde::{Deserialize, Serialize};
-use tokio::task::spawn_blocking;
 
 use super::clients::ask;
 use super::peers::{Question, Served, everywhere};

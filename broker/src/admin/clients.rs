@@ -11,12 +11,12 @@ use broker_admin_api::{
     Disconnected, FoundClient, Gathered, Reason, SessionDeleted, path,
 };
 use broker_core::durable_sessions::{Operation, SHARDS};
+use broker_process::blocking::spawn_blocking;
 use broker_records::audit::{Note, cut};
 use broker_records::{Actor, Via};
 use futures::future::try_join_all;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Semaphore, oneshot};
-use tokio::task::spawn_blocking;
 use tokio::try_join;
 
 use super::peers::{Question, Served, everywhere};

@@ -4,6 +4,7 @@ use axum::Json;
 use axum::extract::State;
 use broker_admin_api::AdminRole::Viewer;
 use broker_admin_api::{ClusterView, MemberView, NodeId, Role, ShardView, ShardsView, path};
+use broker_process::blocking::spawn_blocking;
 
 use super::AdminContext;
 use super::route::{Answer, Route, get};
@@ -64,7 +65,7 @@ async fn shards(State(context): State<AdminContext>) -> Answer<ShardsView> {
     let leader = meta.leader.map(|leader| NodeId(leader.0));
     let sessions = context.meta.sessions();
     // Many sessions take their time, which is not this thread's.
-    let looked = tokio::task::spawn_blocking(move || {
+    let looked = spawn_blocking(move || {
         let shards = (0..).zip(sessions.shard_totals());
         shards
             .map(|(shard, totals)| ShardView {

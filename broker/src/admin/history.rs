@@ -6,9 +6,9 @@ use axum::extract::State;
 use axum::{Extension, Json};
 use broker_admin_api::AdminRole::Viewer;
 use broker_admin_api::{Gathered, HistoryRequest, MetricsHistory, Reason, path};
+use broker_process::blocking::spawn_blocking;
 use broker_records::Actor;
 use serde::{Deserialize, Serialize};
-use tokio::task::spawn_blocking;
 
 use super::AdminContext;
 use super::peers::{Question, Served, everywhere};

@@ -54,6 +54,7 @@ use std::sync::Arc;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use broker_policy::Revision;
+use futures::FutureExt as _;
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
@@ -93,9 +94,9 @@ pub async fn start(
     context: AdminContext,
 ) -> io::Result<SocketAddr> {
     let (listener, address) = bind(listen).await?;
-    tasks.spawn(login::catch_up(context.clone()));
-    tasks.spawn(peers::serve(context.clone(), routes::questions()));
-    tasks.spawn(serve(listener, context));
+    tasks.spawn(login::catch_up(context.clone()).boxed());
+    tasks.spawn(peers::serve(context.clone(), routes::questions()).boxed());
+    tasks.spawn(serve(listener, context).boxed());
     Ok(address)
 }
 
@@ -110,7 +111,7 @@ pub async fn start_metrics(
     context: AdminContext,
 ) -> io::Result<SocketAddr> {
     let (listener, address) = bind(listen).await?;
-    tasks.spawn(serve_open(listener, context));
+    tasks.spawn(serve_open(listener, context).boxed());
     Ok(address)
 }
 

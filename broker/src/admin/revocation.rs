@@ -5,6 +5,7 @@ use axum::{Extension, Json};
 use broker_admin_api::AdminRole::{Administrator, Viewer};
 use broker_admin_api::{Reason, RevocationPage, RevocationQuery, RevocationRow, path};
 use broker_policy::{Edit, Policy};
+use broker_process::blocking::spawn_blocking;
 use broker_records::{Actor, Owner};
 use broker_revocation::{
     ListChanges, ListQuery, REVOCATION_LEVEL, RevokeRequest, Revoked, SHARD_COUNT, Shard,
@@ -58,7 +59,7 @@ async fn list(State(context): State<AdminContext>, body: Body<ListQuery>) -> Ans
     let Json(query) = body?;
     // The operator would sign a CRL without the entries that a lagging copy lacks.
     let policy = context.records.fresh().await?;
-    Ok(Json(tokio::task::spawn_blocking(move || query.answer(&policy)).await?))
+    Ok(Json(spawn_blocking(move || query.answer(&policy)).await?))
 }
 
 async fn search(
@@ -66,7 +67,7 @@ async fn search(
     body: Body<RevocationQuery>,
 ) -> Answer<RevocationPage> {
     let (Json(query), policy) = (body?, context.records.current());
-    tokio::task::spawn_blocking(move || page(&policy, &query)).await?.map(Json)
+    spawn_blocking(move || page(&policy, &query)).await?.map(Json)
 }
 
 /// Reads only the shards that the page needs. Its rows go by shard, serial number and issuer.

@@ -1,12 +1,16 @@
 //! One row of the table of routes. The router and the OpenAPI document both come from these rows.
 
+use std::sync::Arc;
+
 use axum::Json;
-use axum::extract::DefaultBodyLimit;
 use axum::extract::rejection::JsonRejection;
+use axum::extract::{DefaultBodyLimit, Request};
 use axum::handler::Handler;
 use axum::http::Method;
+use axum::response::Response;
 use axum::routing::{self, MethodRouter};
 use broker_admin_api::AdminRole;
+use futures::future::BoxFuture;
 
 use super::AdminContext;
 use super::openapi::{Described, Operation};
@@ -37,7 +41,7 @@ pub(super) fn get<H: Handler<T, AdminContext> + Described<A>, T: 'static, A>(
     handler: H,
     summary: &'static str,
 ) -> Route {
-    let (role, handler, describe) = (role.into(), routing::get(handler), H::describe);
+    let (role, handler, describe) = (role.into(), routing::get(Erased::new(handler)), H::describe);
     Route { role, method: Method::GET, path, summary, handler, describe, is_timed: true }
 }
 
@@ -48,8 +52,27 @@ pub(super) fn post<H: Handler<T, AdminContext> + Described<A>, T: 'static, A>(
     handler: H,
     summary: &'static str,
 ) -> Route {
-    let (role, handler, describe) = (role.into(), routing::post(handler), H::describe);
+    let (role, handler, describe) = (role.into(), routing::post(Erased::new(handler)), H::describe);
     Route { role, method: Method::POST, path, summary, handler, describe, is_timed: true }
+}
+
+/// A handler without its type. For each type of handler, axum compiles a stack of services, and the
+/// compiler proves again for every layer that the whole [`AdminContext`] is `Send`.
+#[derive(Clone)]
+struct Erased(Arc<dyn Fn(Request, AdminContext) -> BoxFuture<'static, Response> + Send + Sync>);
+
+impl Erased {
+    fn new<T>(handler: impl Handler<T, AdminContext>) -> Self {
+        Self(Arc::new(move |request, context| Box::pin(handler.clone().call(request, context))))
+    }
+}
+
+impl Handler<Self, AdminContext> for Erased {
+    type Future = BoxFuture<'static, Response>;
+
+    fn call(self, request: Request, context: AdminContext) -> Self::Future {
+        self.0(request, context)
+    }
 }
 
 impl Route {

@@ -10,6 +10,7 @@ use axum::routing::{self, MethodRouter};
 use axum::{Json, Router};
 use broker_admin_api::AdminRole::{self, Viewer};
 use broker_admin_api::{Reason, path};
+use broker_process::blocking::spawn_blocking;
 use serde_json::Value;
 
 use super::guard::{self, Guard};
@@ -178,9 +179,9 @@ async fn readyz(State(context): State<AdminContext>) -> (StatusCode, String) {
 
 async fn metrics(State(context): State<AdminContext>) -> Result<String, Refusal> {
     // Sampling many queues would hold up the acceptors, which share this thread.
-    Ok(tokio::task::spawn_blocking(move || (context.metrics)()).await?)
+    Ok(spawn_blocking(move || (context.metrics)()).await?)
 }
 
 async fn document() -> Answer<Value> {
-    Ok(Json(tokio::task::spawn_blocking(super::openapi).await?))
+    Ok(Json(spawn_blocking(super::openapi).await?))
 }

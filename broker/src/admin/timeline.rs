@@ -11,9 +11,9 @@ use broker_admin_api::{
     Successor, path,
 };
 use broker_core::timeline::{self, Entry, FLAPPING_WINDOW_SECONDS, Position, Restless};
+use broker_process::blocking::spawn_blocking;
 use broker_records::Actor;
 use serde::{Deserialize, Serialize};
-use tokio::task::spawn_blocking;
 
 use super::clients::ask;
 use super::peers::{Question, Served, everywhere};

@@ -8,8 +8,9 @@ use broker_backoff::delay;
 use broker_config::{ExtensionSpec, OnHookFailure};
 use broker_extension::{ExtensionRecord, Hook, Hooks, Journal, Program, Setup};
 use broker_policy::{Policy, Record};
+use broker_process::blocking::spawn_blocking;
 use broker_records::{Digest, Opaque, RecordKey};
-use tokio::task::{JoinSet, spawn_blocking};
+use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::chain::Chain;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use broker_cluster::feeds::Feeds;
 use broker_core::feed::{Accepted, FeedError, Publication};
 use broker_extension::Setup;
+use broker_process::blocking::spawn_blocking;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
@@ -92,7 +93,7 @@ async fn publish(feeds: &Feeds, all: &Arc<[Publication]>) -> Result<Vec<Accepted
     loop {
         let (feeds, all) = (feeds.clone(), Arc::clone(all));
         // The gate may wait for other extensions.
-        let judging = tokio::task::spawn_blocking(move || feeds.publish(all.iter()));
+        let judging = spawn_blocking(move || feeds.publish(all.iter()));
         match judging.await.map_err(|_| FeedError::Unavailable)?.await {
             Err(FeedError::Compiling) => tokio::time::sleep(RETRY_PAUSE).await,
             result => return result,

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use broker_admin_api::{DeadLetterList, DeadLetterRequest, DeadLettersTaken, IntegrationKind};
 use broker_core::feed::{Accepted, FeedError, Queued};
+use broker_process::blocking::spawn_blocking;
 
 use super::plan::Key;
 use super::{Integrations, letter};
@@ -128,6 +129,6 @@ impl Integrations {
     async fn page(&self, key: &Key, after: u64, count: u64) -> Result<Vec<Queued>, FeedError> {
         let (feeds, feed) = (self.site.feeds.clone(), key.dead_feed());
         let read = move || feeds.peek(&feed, after, count.min(PAGE_MAX) as usize);
-        tokio::task::spawn_blocking(read).await.map_err(|_| FeedError::Unreadable)?
+        spawn_blocking(read).await.map_err(|_| FeedError::Unreadable)?
     }
 }

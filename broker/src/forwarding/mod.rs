@@ -25,6 +25,7 @@ use std::sync::Arc;
 use broker_admin_api::{IntegrationKind, IntegrationStatus, QueueStatus};
 use broker_core::feed::{Accepted, FeedError, FeedSpec, Publication};
 use broker_core::types::{Millis, NodeId};
+use broker_process::blocking::spawn_blocking;
 use futures::future::join_all;
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -98,7 +99,7 @@ impl Integrations {
     /// Publishes a message as a rule does. Its schemas run on another thread than the caller's.
     pub(crate) async fn publish(&self, message: Publication) -> Result<Vec<Accepted>, FeedError> {
         let feeds = self.site.feeds.clone();
-        let judging = tokio::task::spawn_blocking(move || feeds.publish([&message]));
+        let judging = spawn_blocking(move || feeds.publish([&message]));
         judging.await.map_err(|_| FeedError::Unavailable)?.await
     }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use broker_admin_api::{IntegrationKind, IntegrationState};
 use broker_core::feed::FeedError;
 use broker_policy::Policy;
+use broker_process::blocking::spawn_blocking;
 use broker_records::Opaque;
 use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval};
@@ -112,7 +113,7 @@ impl Supervisor {
         }
         let file = self.deferred.hold_back(file, |name| connected(&self.units, name));
         // Parsing many rules would hold up the acceptors, which share this thread.
-        let plan = tokio::task::spawn_blocking(move || Plan::of(&policy, &file));
+        let plan = spawn_blocking(move || Plan::of(&policy, &file));
         self.plan = match plan.await {
             Ok(plan) => plan,
             Err(error) => return tracing::error!(%error, "the old integrations stay in force"),

@@ -10,6 +10,7 @@ mod row;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use broker_process::blocking::spawn_blocking;
 use broker_process::sync::lock;
 
 use crate::parts::AdminParts;
@@ -95,7 +96,7 @@ impl History {
             let this = Arc::clone(&self);
             let store = move || this.with_file(|file| archive::add(file, tick, &sample));
             // A sample that is not stored is a gap.
-            let _ = tokio::task::spawn_blocking(store).await;
+            let _ = spawn_blocking(store).await;
         }
     }
 }

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use broker_config::Config;
+use futures::FutureExt as _;
 
 use super::{Broker, Facts, StartError, Watch};
 use crate::admin::{self, AdminParts};
@@ -29,9 +30,9 @@ pub(super) async fn start(
     console: Option<ConsolePort>,
 ) -> Result<Addresses, StartError> {
     let (tasks, context) = (&mut broker.tasks, admin::context(parts));
-    tasks.spawn(admin::disconnect_for(context.clone()));
+    tasks.spawn(admin::disconnect_for(context.clone()).boxed());
     if context.history.is_on() {
-        tasks.spawn(Arc::clone(&context.history).run());
+        tasks.spawn(Arc::clone(&context.history).run().boxed());
     }
     let console = console.map(|port| port.start(tasks, config, context.clone())).transpose()?;
     console.into_iter().for_each(|address| context.console_listens_at(address));
@@ -51,7 +52,7 @@ pub(super) async fn start(
             "for a link that logs in to the console, run this as the broker's user"
         );
     }
-    tasks.spawn(admin::serve_socket(socket, console.is_some(), context.clone()));
+    tasks.spawn(admin::serve_socket(socket, console.is_some(), context.clone()).boxed());
     if let Some(listen) = config.metrics {
         let started = admin::start_metrics(tasks, listen, context).await;
         addresses.metrics = Some(started.map_err(bound("metrics.address", listen))?);

@@ -41,6 +41,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use broker_config::{Config, Durability};
+use futures::FutureExt as _;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
@@ -224,7 +225,7 @@ async fn serve(
                 systemd.ready();
                 daemon.ready();
                 if let Some(watchdog) = systemd.watchdog() {
-                    broker.tasks.spawn(watchdog);
+                    broker.tasks.spawn(watchdog.boxed());
                 }
             }
             request = signals.next() => match request {
@@ -308,16 +309,16 @@ async fn start(prepared: Prepared) -> Result<(Broker, mpsc::Receiver<()>), Start
             return Err(StartError::Alone { source });
         }
     }
-    broker.tasks.spawn(broker_tls::watch(Arc::clone(&broker.tls)));
+    broker.tasks.spawn(broker_tls::watch(Arc::clone(&broker.tls)).boxed());
     broker_tls::start_revocation_checks(&mut broker.tasks, &broker.tls, &config.data_dir);
     let only_logs = config.cluster.is_none() && config.console.listen.is_none();
-    broker.tasks.spawn(crate::audit::run(broker.cluster.meta.clone(), only_logs));
+    broker.tasks.spawn(crate::audit::run(broker.cluster.meta.clone(), only_logs).boxed());
     control::start(&broker, &config, commands)?;
     prepared.enrolment.map(|endpoint| enrol(&mut broker, endpoint, &gate)).transpose()?;
     watch.start(&mut broker);
     if config.cluster.is_some() {
         let Cluster { totals, links, .. } = &broker.cluster;
-        broker.tasks.spawn(crate::totals::run(totals.clone(), links.clone()));
+        broker.tasks.spawn(crate::totals::run(totals.clone(), links.clone()).boxed());
     }
     sys::start(&mut broker, &config, sys_tree, version, started, accepted);
     let is_alone = config.cluster.is_none();
@@ -367,10 +368,10 @@ fn accept_clients(
     is_awaited: bool,
 ) -> mpsc::Receiver<()> {
     let (opening, listening) = mpsc::channel(1);
-    broker.tasks.spawn(broker_process::wakes::gather());
+    broker.tasks.spawn(broker_process::wakes::gather().boxed());
     if let (Some(clients), Some((first, _))) = (clients, listeners.first()) {
         let (workers, admission) = (broker.workers.handles(), Arc::clone(&broker.admission));
-        broker.tasks.spawn(clients(Entrance::new(first, workers, admission, gate.clone())));
+        broker.tasks.spawn(clients(Entrance::new(first, workers, admission, gate.clone())).boxed());
     }
     let listeners =
         listeners.into_iter().flat_map(|(first, more)| std::iter::once(first).chain(more));
@@ -382,7 +383,7 @@ fn accept_clients(
             listener.listener.serves_http_api().then(|| Arc::clone(&broker.http_api));
         let admission = Arc::clone(&broker.admission);
         let run = listener::run(listener, broker.workers.handles(), admission, gate.clone());
-        broker.tasks.spawn(run);
+        broker.tasks.spawn(run.boxed());
     }
     listening
 }
@@ -417,6 +418,6 @@ impl Watch {
         let spill = Arc::clone(meta.messages().stats());
         let kept =
             memory::HeldMemory { retained: meta.retained(), sessions: meta.sessions(), spill };
-        broker.tasks.spawn(memory::watch(budget, workers, kept, admission, counters));
+        broker.tasks.spawn(memory::watch(budget, workers, kept, admission, counters).boxed());
     }
 }

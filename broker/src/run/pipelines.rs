@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use broker_config::Config;
+use futures::FutureExt as _;
 use tokio::task::JoinSet;
 
 use super::{Cluster, LoadError, Workers};
@@ -46,12 +47,12 @@ pub(super) fn start(
     budget: Option<u64>,
 ) -> Integrations {
     let Workers { schemas, extensions, .. } = workers;
-    tasks.spawn(schemas.clone().follow(meta.clone(), site(config, links)));
-    tasks.spawn(schemas.clone().log_failures());
+    tasks.spawn(schemas.clone().follow(meta.clone(), site(config, links)).boxed());
+    tasks.spawn(schemas.clone().log_failures().boxed());
     let feeds = Feeds::new(meta.clone(), clock)
         .checking_retained_source(config.retained.check_source)
         .with_gates(extensions.after(schemas.gates(meta), meta));
-    tasks.spawn(feeds.clone().judge_due());
+    tasks.spawn(feeds.clone().judge_due().boxed());
     tasks.spawn(extensions.clone().follow(crate::extensions::Site {
         config: Arc::clone(config),
         name: links.name().to_owned(),
@@ -70,6 +71,6 @@ pub(super) fn start(
         readings: Default::default(),
         schemas: schemas.clone(),
     });
-    tasks.spawn(supervisor.run(config.cluster.is_some().then(|| gate.clone())));
+    tasks.spawn(supervisor.run(config.cluster.is_some().then(|| gate.clone())).boxed());
     integrations
 }

@@ -3,6 +3,8 @@
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use broker_process::blocking::spawn_blocking;
+
 use super::Broker;
 use crate::worker;
 
@@ -43,7 +45,7 @@ async fn joined<T: Send + 'static>(
     threads: Vec<JoinHandle<T>>,
     timeout: Duration,
 ) -> Result<(), tokio::time::error::Elapsed> {
-    let joining = tokio::task::spawn_blocking(move || {
+    let joining = spawn_blocking(move || {
         for thread in threads {
             if thread.join().is_err() {
                 tracing::error!("a thread has panicked");

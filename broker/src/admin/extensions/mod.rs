@@ -10,10 +10,11 @@ use broker_admin_api::{
     IntegrationStatus, Reason, path,
 };
 use broker_extension::ExtensionRecord;
+use broker_process::blocking::spawn_blocking;
 use broker_records::audit::{Note, cut};
 use broker_records::{Actor, RecordKey, Via};
 use serde::{Deserialize, Serialize};
-use tokio::task::{JoinSet, spawn_blocking};
+use tokio::task::JoinSet;
 
 use super::AdminContext;
 use super::caller::Caller;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use broker_admin_api::Reason;
 use broker_cluster::threads::{Clock, Inspect, WorkerHandle};
 use broker_core::tap::{Subject, TapSpec};
+use broker_process::blocking::spawn_blocking;
 use broker_records::Actor;
 use broker_records::audit::Note;
 use serde::{Deserialize, Serialize};
@@ -144,7 +145,7 @@ impl Clerk {
         work: impl FnOnce(&mut Tree) -> T + Send + 'static,
     ) -> Result<Option<T>, Refusal> {
         let Some(mut tree) = self.tree.take() else { return Ok(None) };
-        let (result, tree) = tokio::task::spawn_blocking(move || (work(&mut tree), tree)).await?;
+        let (result, tree) = spawn_blocking(move || (work(&mut tree), tree)).await?;
         self.tree = Some(tree);
         Ok(Some(result))
     }

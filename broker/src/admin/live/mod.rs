@@ -22,6 +22,7 @@ use broker_admin_api::{
 use broker_core::tap::{Seen, Subject};
 use broker_core::topic::{is_shared, validate_filter};
 use broker_policy::{Policy, RecordKey};
+use broker_process::blocking::spawn_blocking;
 use broker_records::Actor;
 use serde::{Deserialize, Serialize};
 
@@ -201,5 +202,5 @@ async fn topics(
             TopicTree { ends_at, ended, ..tree::join(trees, &query) }
         })
     };
-    Ok(Json(tokio::task::spawn_blocking(joined).await?))
+    Ok(Json(spawn_blocking(joined).await?))
 }

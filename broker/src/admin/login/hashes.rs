@@ -6,6 +6,7 @@ use std::sync::Arc;
 use broker_admin_api::Reason;
 use broker_policy::PasswordHash;
 use broker_policy::password::Argon2Cost;
+use broker_process::blocking::spawn_blocking;
 use tokio::sync::Semaphore;
 use zeroize::Zeroizing;
 
@@ -53,6 +54,6 @@ impl Hashes {
         let _place = self.places.try_acquire().map_err(busy)?;
         // The work keeps the turn, also if its caller hangs up.
         let turn = Arc::clone(&self.turn).acquire_owned().await;
-        Ok(tokio::task::spawn_blocking(move || (work(), turn).0).await?)
+        Ok(spawn_blocking(move || (work(), turn).0).await?)
     }
 }

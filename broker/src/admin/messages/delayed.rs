@@ -15,10 +15,10 @@ use broker_core::survey::{DelayedKey, HeldMessage};
 use broker_core::topic::matches;
 use broker_core::types::Millis;
 use broker_policy::realm::name_of;
+use broker_process::blocking::spawn_blocking;
 use broker_records::Actor;
 use broker_records::audit::cut;
 use serde::{Deserialize, Serialize};
-use tokio::task::spawn_blocking;
 
 use super::content::{check_filter, content, is_found, summary};
 use super::page::{Page, Row};

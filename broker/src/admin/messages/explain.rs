@@ -14,9 +14,9 @@ use broker_core::feed::Stamp;
 use broker_core::gate::Verdict;
 use broker_core::router::{Author, Message};
 use broker_core::types::Millis;
+use broker_process::blocking::spawn_blocking;
 use broker_records::Actor;
 use serde::{Deserialize, Serialize};
-use tokio::task::spawn_blocking;
 
 use super::content::{check_topic, packet, payload, qos};
 use super::receivers::Receivers;

@@ -7,9 +7,9 @@ use axum::{Extension, Json};
 use broker_admin_api::{Gathered, Listing, SharedGroup, SharedGroupMember, SharedGroupQuery};
 use broker_core::survey::{HeldSubscription, SubscriptionVisitor};
 use broker_core::topic::{TopicFilter, is_shared};
+use broker_process::blocking::spawn_blocking;
 use broker_records::Actor;
 use serde::{Deserialize, Serialize};
-use tokio::task::spawn_blocking;
 
 use super::content::is_found;
 use super::page::{Page, Row};

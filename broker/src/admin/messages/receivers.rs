@@ -8,9 +8,9 @@ use broker_cluster::threads::Clock;
 use broker_core::router::Message;
 use broker_core::types::Millis;
 use broker_core::way::{Probe, Reception};
+use broker_process::blocking::spawn_blocking;
 use broker_records::Actor;
 use serde::{Deserialize, Serialize};
-use tokio::task::spawn_blocking;
 
 use super::content::{is_found, packet, qos};
 use super::groups::share_name;

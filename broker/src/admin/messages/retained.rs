@@ -9,9 +9,9 @@ use broker_cluster::threads::Clock;
 use broker_core::cluster_state::{Command, Feature, RetainedStore};
 use broker_core::retained::RetainedChange;
 use broker_core::topic::matches;
+use broker_process::blocking::spawn_blocking;
 use broker_records::Actor;
 use broker_records::audit::cut;
-use tokio::task::spawn_blocking;
 
 use super::content::{check_filter, content, is_found, summary};
 use super::page::{Page, Row};

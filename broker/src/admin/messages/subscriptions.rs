@@ -13,10 +13,10 @@ use broker_core::durable_sessions::Operation;
 use broker_core::survey::{HeldSubscription, Holder, SubscriptionVisitor, covers_topic};
 use broker_core::types::NodeId;
 use broker_policy::realm::name_of;
+use broker_process::blocking::spawn_blocking;
 use broker_records::Actor;
 use broker_records::audit::cut;
 use serde::{Deserialize, Serialize};
-use tokio::task::spawn_blocking;
 
 use super::content::{check_topic, is_found};
 use super::page::{Page, Row};

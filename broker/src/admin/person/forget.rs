@@ -11,6 +11,7 @@ use broker_core::cluster_state::Command;
 use broker_core::durable_sessions::{Operation, OperationOutcome};
 use broker_core::retained::RetainedChange;
 use broker_policy::{Edit, Policy, RecordKey};
+use broker_process::blocking::spawn_blocking;
 use broker_records::audit::{Erasure, Note, cut};
 use broker_records::{Actor, Owner};
 use futures::future::try_join_all;
@@ -73,7 +74,7 @@ async fn erase(
             let (store, person) = (context.meta.sessions(), Arc::clone(request));
             let find =
                 move || [store.will_erasures(&person), store.delayed_erasures(&person)].concat();
-            for erasures in tokio::task::spawn_blocking(find).await? {
+            for erasures in spawn_blocking(find).await? {
                 commit(context, erasures).await?;
             }
             let topics = request.topics.iter().map(String::as_str).collect();

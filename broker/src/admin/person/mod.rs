@@ -19,8 +19,8 @@ use broker_admin_api::{
 use broker_logins::Question;
 use broker_policy::outside::OutsideUser;
 use broker_policy::{Policy, RecordKey, RefusalReason};
+use broker_process::blocking::spawn_blocking;
 use mqtt_protocol::topic::validate_filter;
-use tokio::task::spawn_blocking;
 
 pub(super) use self::export::export;
 pub(super) use self::forget::forget;

@@ -10,7 +10,7 @@ use broker_core::person::{Found, STEP_WORK};
 use broker_core::retained::{RetainedMessage, RetainedSearch, RetainedSource as _};
 use broker_core::streams::STREAMS_SHARD;
 use broker_core::types::Millis;
-use tokio::task::spawn_blocking;
+use broker_process::blocking::spawn_blocking;
 
 use super::{AdminContext, Refusal, ask};
 use broker_cluster::threads::Inspect;

@@ -18,6 +18,7 @@ use broker_admin_api::{
     RightsRecord, RoleEdit, UserEdit, path,
 };
 use broker_policy::{Edit, PasswordHash, Policy};
+use broker_process::blocking::spawn_blocking;
 use broker_records::{Actor, Owner};
 use tokio::runtime::Handle;
 
@@ -62,9 +63,7 @@ async fn put_user(
     let password = match password {
         PasswordEdit::Keep => None,
         PasswordEdit::Remove => Some(None),
-        PasswordEdit::Set(text) => {
-            Some(Some(tokio::task::spawn_blocking(move || hash(&text)).await??))
-        }
+        PasswordEdit::Set(text) => Some(Some(spawn_blocking(move || hash(&text)).await??)),
     };
     commit(context, actor, Change { wish: Wish::User(user, password), version }).await
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use broker_admin_api::{Reason, RecordOwner, RecordSource};
 use broker_control::OPERATOR_PREFIX;
 use broker_policy::{Edit, Policy, Record, RecordKey, RecordKind};
+use broker_process::blocking::spawn_blocking;
 use broker_records::{Actor, Owner};
 
 use crate::admin::AdminContext;
@@ -62,7 +63,7 @@ pub(in crate::admin) async fn with_view<T: Send + 'static>(
             is_read_only: context.config.console.read_only,
         }
     };
-    tokio::task::spawn_blocking(move || act(view())).await?
+    spawn_blocking(move || act(view())).await?
 }
 
 impl View {

@@ -11,6 +11,7 @@ use broker_admin_api::{
     Reason, SchemaDetail, SchemaList, path,
 };
 use broker_core::feed::FeedError;
+use broker_process::blocking::spawn_blocking;
 use broker_records::audit::{Note, cut};
 use broker_records::{Actor, RecordKey};
 use broker_schema::SchemaRecord;
@@ -59,7 +60,7 @@ impl Question for Statuses {
 
     async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, Refusal> {
         let context = context.clone();
-        Ok(tokio::task::spawn_blocking(move || own(&context, self.only.as_deref())).await?)
+        Ok(spawn_blocking(move || own(&context, self.only.as_deref())).await?)
     }
 }
 

@@ -9,6 +9,7 @@ use broker_config::stream_address::Start;
 use broker_core::streams::{Item, Read, StreamStats};
 use broker_core::topic::matches;
 use broker_core::types::Millis;
+use broker_process::blocking::spawn_blocking;
 use broker_records::Actor;
 use broker_records::audit::{Note, cut};
 use tokio::runtime::Handle;
@@ -79,7 +80,7 @@ impl Scan {
             let _turn = turn;
             search(&self)
         };
-        tokio::task::spawn_blocking(work).await?
+        spawn_blocking(work).await?
     }
 
     /// Offers the messages to `take`, until it declines one or the `deadline` has passed. Gives the
