@@ -1,11 +1,12 @@
 //! Real databases, directories and login services on loopback, for tests and benchmarks,
-//! and the certificates of a cluster of brokers.
+//! the certificates of a cluster of brokers, and summaries of Kubernetes objects.
 //!
 //! Every function blocks, and panics if its server fails.
 
 mod databases;
 mod kafka;
 mod minio;
+mod objects;
 mod oidc;
 mod pki;
 mod proxy;
@@ -22,6 +23,7 @@ use ring::{hmac, pbkdf2};
 pub use databases::{MariaDb, Postgres};
 pub use kafka::{Kafka, KafkaAdmin};
 pub use minio::Minio;
+pub use objects::summary;
 pub use oidc::Oidc;
 pub use pki::{CLUSTER_ID, Pki, tls_paths};
 pub use proxy::Proxy;

@@ -88,8 +88,13 @@ async fn create_cluster(cluster: &Cluster, version: &str) -> Result<()> {
             "serverCertificates": [{"issuerRef": acme, "serverNames": [PUBLIC_NAME]}]}});
     cluster.apply(&ours("MqttCluster", NAME, spec))?;
     eventually("ACME is refused as a CA", WITHIN, async || {
-        let status = cluster.get("mqttcluster", NAME)?["status"].to_string();
-        ensure!(status.contains("uses ACME, which issues no CA"), "{status}");
+        let object = cluster.get("mqttcluster", NAME)?;
+        let status = object["status"].to_string();
+        ensure!(
+            status.contains("uses ACME, which issues no CA"),
+            "{}",
+            test_servers::summary(&object)
+        );
         Ok(())
     })
     .await?;

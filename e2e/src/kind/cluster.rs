@@ -127,8 +127,8 @@ impl Cluster {
                 found.is_some_and(
                     |c| c["status"] == status && c["observedGeneration"].as_i64() == generation
                 ),
-                "generation {generation:?}, conditions {}",
-                summary(&conditions)
+                "{}",
+                test_servers::summary(&object)
             );
             Ok(())
         })
@@ -270,19 +270,4 @@ impl Cluster {
         let address: Ipv4Addr = run("docker", &["inspect", "-f", format, node])?.trim().parse()?;
         Ok(SocketAddr::from((address, u16::try_from(port)?)))
     }
-}
-
-fn summary(conditions: &[Value]) -> String {
-    let one = |c: &Value| {
-        let text = |key: &str| c[key].as_str().unwrap_or("?").to_owned();
-        let generation = c["observedGeneration"].as_i64().unwrap_or(0);
-        format!(
-            "{}={} ({}@{generation}: {})",
-            text("type"),
-            text("status"),
-            text("reason"),
-            text("message")
-        )
-    };
-    conditions.iter().map(one).collect::<Vec<_>>().join("; ")
 }

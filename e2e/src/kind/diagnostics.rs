@@ -15,7 +15,10 @@ pub(super) fn print(cluster: &Cluster) {
     let events = ["get", "events", "--sort-by=.metadata.creationTimestamp"];
     section(&["get", "nodes", "-o", "wide"]);
     section(&["-n", iot, "get", all, "-o", "wide"]);
-    section(&["-n", iot, "get", resources, "-o", "yaml"]);
+    match conditions(iot, resources) {
+        Ok(conditions) => println!("---- conditions in {iot}\n{conditions}"),
+        Err(error) => println!("---- conditions in {iot}\n({error:#})"),
+    }
     section(&["-n", iot, "describe", "pods"]);
     section(&["-n", OPERATOR_NAMESPACE, "get", "pods,leases", "-o", "wide"]);
     section(&["-n", OPERATOR_NAMESPACE, "describe", "pods"]);
@@ -23,6 +26,11 @@ pub(super) fn print(cluster: &Cluster) {
         section(&[&["-n", namespace], &events[..]].concat());
         logs(namespace);
     }
+}
+
+fn conditions(namespace: &str, kinds: &str) -> Result<String> {
+    let arguments = ["-n", namespace, "get", kinds, "-o", "json", "--request-timeout=20s"];
+    Ok(test_servers::summary(&serde_json::from_str(&run("kubectl", &arguments)?)?))
 }
 
 /// The last lines of every container, and of the one before it where it was started again.

@@ -50,8 +50,9 @@ async fn imported_and_served(cluster: &Cluster) -> Result<()> {
     cluster.kubectl(&["apply", "-f", &path("out")])?;
     let minute = Duration::from_secs(60);
     eventually("the backup is awaited", 2 * minute, async || {
-        let status = cluster.get("mqttcluster", NAME)?["status"].to_string();
-        ensure!(status.contains("BackupAwaited"), "{status}");
+        let object = cluster.get("mqttcluster", NAME)?;
+        let status = object["status"].to_string();
+        ensure!(status.contains("BackupAwaited"), "{}", test_servers::summary(&object));
         Ok(())
     })
     .await?;

@@ -27,9 +27,13 @@ fn ctl(up: &LocalUp, command: &str) -> Result<String> {
 
 async fn until_reason(up: &LocalUp, kind: &str, name: &str, reason: &str) -> Result<()> {
     up.until(reason, WITHIN, async || {
-        let conditions = &up.get(kind, name)?["status"]["conditions"];
-        let mut all = conditions.as_array().into_iter().flatten();
-        ensure!(all.any(|c| c["type"] == "Ready" && c["reason"] == reason), "{conditions}");
+        let object = up.get(kind, name)?;
+        let mut all = object["status"]["conditions"].as_array().into_iter().flatten();
+        ensure!(
+            all.any(|c| c["type"] == "Ready" && c["reason"] == reason),
+            "{}",
+            test_servers::summary(&object)
+        );
         Ok(())
     })
     .await

@@ -196,11 +196,13 @@ impl World {
                         condition["type"] == "Ready" && condition["status"] == "True"
                     });
                     if !is_ready {
-                        unready.push(object);
+                        let mut object = json!(object);
+                        object["kind"] = json!(kind);
+                        unready.push(test_servers::summary(&object));
                     }
                 }
             }
-            anyhow::ensure!(unready.is_empty(), "{unready:#?}");
+            anyhow::ensure!(unready.is_empty(), "{}", unready.join("\n"));
             Ok(())
         };
         wait().until_async("all is ready", is_ready).await.expect("in time");

@@ -60,9 +60,9 @@ async fn put(world: &World, kind: &str, name: &str, mut spec: Value) {
 /// Waits until the status contains `words`, and returns it.
 async fn says(world: &World, kind: &str, name: &str, words: &str) -> Value {
     until(async || {
-        let status = api(world, kind).get(name).await.expect("read").data["status"].take();
-        let text = status.to_string();
-        text.contains(words).then_some(status).ok_or(format!("{words} in {text}"))
+        let object = json!(api(world, kind).get(name).await.expect("read"));
+        let status = Some(&object["status"]).filter(|status| status.to_string().contains(words));
+        status.cloned().ok_or_else(|| format!("{words} in {}", test_servers::summary(&object)))
     })
     .await
 }
@@ -280,9 +280,10 @@ async fn restore_from_file(world: &World, archive: &Path) {
 async fn has_a_stand_in(world: &World) {
     until(async || {
         let warnings = ListParams::default().fields("reason=RestoredUsersMissing");
-        let events =
-            json!(world.api::<Event>().list(&warnings).await.expect("listed").items).to_string();
-        events.contains("users (pump)").then_some(()).ok_or(events)
+        let events = world.api::<Event>().list(&warnings).await.expect("listed");
+        let messages =
+            Vec::from_iter(events.into_iter().filter_map(|event| event.message)).join("\n");
+        messages.contains("users (pump)").then_some(()).ok_or(messages)
     })
     .await;
     let is_stand_in = |record: &Record| matches!(record, Record::Client(user) if user.username == "pump" && user.password.is_none());

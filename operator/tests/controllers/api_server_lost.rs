@@ -25,12 +25,15 @@ impl World {
             Conditions::message(&json!(cluster), "CertificatesValid")
         };
         let message = until("the condition says so", look, |said| said.contains(&words)).await;
-        let events = async || self.api::<Event>().list(&ListParams::default()).await.expect("all");
-        let is_it = |event: &Event| {
-            event.type_.as_deref() == Some("Warning")
-                && event.note.as_ref().is_some_and(|note| note.contains("replaceLost"))
+        let warnings = async || {
+            let events = self.api::<Event>().list(&ListParams::default()).await.expect("all");
+            let warnings = events.into_iter().filter(|it| it.type_.as_deref() == Some("Warning"));
+            Vec::from_iter(warnings.filter_map(|event| event.note))
         };
-        until("a Warning says so", events, |events| events.iter().any(is_it)).await;
+        until("a Warning says so", warnings, |notes| {
+            notes.iter().any(|note| note.contains("replaceLost"))
+        })
+        .await;
         message
     }
 }

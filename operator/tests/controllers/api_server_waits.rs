@@ -41,7 +41,7 @@ pub(super) async fn until<T: Debug>(
     wait().until_async(what, probe).await.expect("in time")
 }
 
-/// As [`until`], for an object. A missing object is `null`.
+/// As [`until`], for an object. A missing object is `null`. A failure prints its conditions.
 pub(super) async fn until_object<K>(
     what: &str,
     api: Api<K>,
@@ -51,8 +51,12 @@ pub(super) async fn until_object<K>(
 where
     K: Clone + Debug + Serialize + DeserializeOwned,
 {
-    let look = async || serde_json::json!(api.get_opt(name).await.expect("an answer"));
-    until(what, look, holds).await
+    let probe = async || {
+        let object = serde_json::json!(api.get_opt(name).await.expect("an answer"));
+        anyhow::ensure!(holds(&object), "{}", test_servers::summary(&object));
+        Ok(object)
+    };
+    wait().until_async(what, probe).await.expect("in time")
 }
 
 /// Waits for the clock's next second: Kubernetes and X.509 can't order two moments within one.

@@ -42,10 +42,14 @@ impl World {
 
     /// So many brokers can be started.
     pub(crate) fn with_brokers(count: usize) -> Self {
-        let server = MockApi::new();
         let names: Vec<String> = (0..count).map(|ordinal| format!("fleet-{ordinal}")).collect();
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
-        let brokers = Arc::new(FakeBrokers::new("", &names));
+        Self::of(MockApi::new(), FakeBrokers::new("", &names))
+    }
+
+    /// Starts a kubelet for this API server and these brokers.
+    pub(crate) fn of(server: MockApi, brokers: FakeBrokers) -> Self {
+        let brokers = Arc::new(brokers);
         let kubelet = tokio::spawn(kubelet(server.clone(), Arc::clone(&brokers), "iot"));
         Self { server, brokers, ahead: Arc::default(), kubelet }
     }
@@ -59,8 +63,11 @@ impl World {
         let wait = test_kit::within(DEADLINE);
         if let Err(error) = wait.until_async(what, async || holds(self)).await {
             let objects = [self.cluster(), self.user("pump-1"), self.acl("pumps")];
+            let found = objects.iter().filter(|object| !object.is_null());
+            let objects = Vec::from_iter(found.map(test_servers::summary)).join("\n");
             let writes = self.writes();
-            panic!("{error}: {objects:#?}\n{:#?}", &writes[writes.len().saturating_sub(20)..]);
+            let writes = writes[writes.len().saturating_sub(20)..].join("\n  ");
+            panic!("{error}\n{objects}\nlast writes:\n  {writes}");
         }
     }
 
