@@ -25,12 +25,15 @@ const EVENTS_MAX: usize = 1 << 16;
 
 type Answer = Response<UnsyncBoxBody<Bytes, Infallible>>;
 
+type Observer = Arc<dyn Fn(&MockApi, &str) + Send + Sync>;
+
 /// The server; clones share one state.
 #[derive(Clone)]
 pub struct MockApi {
     store: Arc<Mutex<Store>>,
     events: broadcast::Sender<Arc<(String, Value)>>,
     held: watch::Sender<Vec<String>>,
+    observer: Option<Observer>,
 }
 
 impl Default for MockApi {
@@ -47,6 +50,7 @@ impl MockApi {
             store: Arc::default(),
             events: broadcast::channel(EVENTS_MAX).0,
             held: watch::Sender::default(),
+            observer: None,
         }
     }
 
@@ -59,6 +63,25 @@ impl MockApi {
             async move { Ok::<_, Infallible>(server.handle(request).await) }
         });
         kube::Client::new(service, "default")
+    }
+
+    /// A client that calls `observer` with "METHOD path" after each of its requests that changed an object, before the response.
+    #[must_use]
+    pub fn observed_client(
+        &self,
+        observer: impl Fn(&Self, &str) + Send + Sync + 'static,
+    ) -> kube::Client {
+        Self { observer: Some(Arc::new(observer)), ..self.clone() }.client()
+    }
+
+    /// An independent server with a copy of this one's state, and without its watches.
+    ///
+    /// # Panics
+    /// A request's handling panicked before.
+    #[must_use]
+    pub fn fork(&self) -> Self {
+        let store = self.store.lock().expect("lock").clone();
+        Self { store: Arc::new(Mutex::new(store)), ..Self::new() }
     }
 
     /// The requests that wrote something since the server started, as "METHOD path".
@@ -184,6 +207,9 @@ impl MockApi {
         };
         match outcome {
             Ok((found, events)) => {
+                if let Some(observer) = self.observer.as_ref().filter(|_| !events.is_empty()) {
+                    observer(self, &request);
+                }
                 self.tell(events);
                 answer(StatusCode::OK, &found)
             }

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::patch;
 
 /// Objects by full path, and what each field manager applied last.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Store {
     pub(crate) version: u64,
     pub(crate) objects: BTreeMap<String, Value>,

@@ -68,7 +68,7 @@ pub(crate) trait Backend: Sync {
         content: Content<'_>,
     ) -> impl Future<Output = Result<(), Self::Error>> + Send;
 
-    /// Removes a Secret of the cluster, if it was seen.
+    /// Removes a Secret of the cluster, if it was seen. One that still owns another may take a second call.
     fn remove(&self, name: &str) -> impl Future<Output = Result<(), Self::Error>> + Send;
 
     /// Writes the cluster's status.

@@ -23,6 +23,7 @@ mod certificates;
 mod clock;
 mod company;
 mod console;
+mod crash_points;
 mod device_keys;
 mod ending;
 mod enrolment;

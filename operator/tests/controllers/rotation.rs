@@ -54,7 +54,7 @@ fn status(world: &World) -> Value {
     world.cluster()["status"]["authority"].clone()
 }
 
-fn ids(world: &World, state: &str) -> Vec<Value> {
+pub(super) fn ids(world: &World, state: &str) -> Vec<Value> {
     let all = status(world)["certificates"].as_array().cloned().unwrap_or_default();
     all.iter().filter(|ca| ca["state"] == state).map(|ca| ca["id"].clone()).collect()
 }

@@ -20,6 +20,7 @@ mod overlay;
 pub mod passing;
 mod problem;
 pub mod refused;
+pub mod retention;
 mod revocation_checks;
 pub(crate) mod secret_files;
 mod server_certificates;

@@ -4,6 +4,7 @@ use jiff::Timestamp;
 
 use super::hindrance::{of_missing_pods, of_volumes};
 use super::names::ClusterNames;
+use super::retention::{CaSecrets, annotations_due, ca_owners};
 use super::volumes::*;
 use crate::cluster::fixture::validated;
 use crate::membership::{Step, WaitReason};
@@ -46,6 +47,37 @@ fn broker(ordinal: u16, failure: Option<&str>) -> Observed {
         }),
         status: Err("no answer".into()),
     }
+}
+
+#[test]
+fn a_claim_requires_the_cas_only_once_it_owns_their_secret() {
+    let cluster = validated("{version: 0.1.0}");
+    let (id, root) = (Some(cluster.cluster_id.as_str()), Some("root"));
+    let secrets = CaSecrets { root, owners: &[], owns_enrolment_ca: true };
+    assert!(ca_owners(&cluster, &[claim(0, None), claim(1, Some(OLD))]).is_empty());
+    let first = [(CLUSTER_ID_ANNOTATION, id), (NEXT_AUTHORITY_ANNOTATION, root)];
+    assert_eq!(annotations_due(&cluster, &claim(0, None), secrets), first.into());
+
+    let announced = Claim { authority: None, next_authority: Some("root".into()), ..claim(0, id) };
+    assert!(annotations_due(&cluster, &announced, secrets).is_empty());
+    let owners = ca_owners(&cluster, std::slice::from_ref(&announced));
+    let owned = CaSecrets { owners: &owners, ..secrets };
+    let last = [
+        (AUTHORITY_ANNOTATION, root),
+        (NEXT_AUTHORITY_ANNOTATION, None),
+        (ENROLMENT_CA_ANNOTATION, Some("true")),
+    ];
+    assert_eq!(annotations_due(&cluster, &announced, owned), last.into());
+    let alone = CaSecrets { owns_enrolment_ca: false, ..owned };
+    assert!(!annotations_due(&cluster, &announced, alone).contains_key(ENROLMENT_CA_ANNOTATION));
+}
+
+#[test]
+fn a_brokers_claim_owns_the_ca_secret_until_the_delete_policy_reaches_it() {
+    let cluster = validated("{version: 0.1.0, storage: {whenDeleted: Delete}}");
+    let id = Some(cluster.cluster_id.as_str());
+    let claims = [claim(0, id), Claim { is_owned: true, ..claim(1, id) }, claim(3, id)];
+    assert_eq!(ca_owners(&cluster, &claims), [claims[0].owner_reference()]);
 }
 
 #[test]

@@ -122,6 +122,14 @@ impl Backend for ApiServer<'_> {
 
     async fn remove(&self, name: &str) -> Result<(), Error> {
         let Some(secret) = cluster_secret(self.scope, self.cluster, name) else { return Ok(()) };
+        // The enrolment CA needs its new owner first, or it would be garbage-collected with the
+        // cluster. A later reconcile observes that owner, and deletes this Secret.
+        let enrolment = self.cluster.names.enrolment_ca_secret();
+        if kept_authority::owns_enrolment_ca(self.scope, self.cluster, &secret)
+            && let Some(data) = self.read(&enrolment, Age::Fresh).await?
+        {
+            return self.write(&enrolment, Content::EnrolmentCa(&data)).await;
+        }
         delete(self.scope, &*secret).await
     }
 

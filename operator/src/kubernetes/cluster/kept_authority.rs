@@ -1,15 +1,15 @@
 //! The Secrets with a cluster's CAs outlive it, so that a cluster that is made again keeps the certificates of its devices. IO.
 //!
 //! Where volumes are retained, they own the authority's Secret too, and it goes with the last of them. That Secret owns the one
-//! of the enrolment CA.
+//! of the enrolment CA. [`operator_core::cluster::retention`] decides the order of the writes.
 
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::ResourceExt as _;
 use kube::api::{Patch, PatchParams};
-use operator_api::cluster::WhenDeleted;
 use operator_core::cluster::ValidatedCluster;
-use operator_core::cluster::volumes::{Claim, is_authority_of};
+use operator_core::cluster::retention::ca_owners;
+use operator_core::cluster::volumes::is_authority_of;
 use operator_pki::{Authority, is_authority_entry};
 use serde_json::{Value, json};
 
@@ -58,17 +58,23 @@ pub(super) async fn volumes_of(
 ) -> Result<Vec<OwnerReference>, Error> {
     // Intermediates that were brought along go with the cluster: no volume names their root, so the next cluster could not
     // take the Secret up.
-    let is_foreign = cluster.authority_secret.is_some() && authority.has_foreign_intermediates();
-    if is_foreign || cluster.storage.when_deleted == WhenDeleted::Delete {
+    if cluster.authority_secret.is_some() && authority.has_foreign_intermediates() {
         return Ok(Vec::new());
     }
-    let is_noted = |claim: &&Claim| {
-        claim.cluster_id.as_ref() == Some(&cluster.cluster_id) && claim.authority.is_some()
-    };
-    let claims = volumes::claims(scope, key);
-    let owners: Vec<_> = claims.iter().filter(is_noted).map(Claim::owner_reference).collect();
+    let owners = ca_owners(cluster, &volumes::claims(scope, key));
     volumes::announce_root(scope, cluster, &owners, authority).await?;
     Ok(owners)
+}
+
+/// Whether the cache shows this Secret as an owner of the enrolment CA's.
+pub(super) fn owns_enrolment_ca(
+    scope: &Scope,
+    cluster: &ValidatedCluster,
+    secret: &Secret,
+) -> bool {
+    let is_it = |owner: &OwnerReference| secret.metadata.uid.as_ref() == Some(&owner.uid);
+    cluster_secret(scope, cluster, &cluster.names.enrolment_ca_secret())
+        .is_some_and(|enrolment| enrolment.owner_references().iter().any(is_it))
 }
 
 /// The authority's Secret, as an owner. The cache may be behind, and an owner that is left out would be removed; so that of the

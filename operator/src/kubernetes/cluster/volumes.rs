@@ -6,10 +6,8 @@ use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::api::{Patch, PatchParams};
 use kube::runtime::reflector::ObjectRef;
-use operator_core::cluster::volumes::{
-    AUTHORITY_ANNOTATION, CLUSTER_ID_ANNOTATION, Claim, ENROLMENT_CA_ANNOTATION, Known,
-    NEXT_AUTHORITY_ANNOTATION, Obstacles,
-};
+use operator_core::cluster::retention::{CaSecrets, annotations_due};
+use operator_core::cluster::volumes::{Claim, Known, NEXT_AUTHORITY_ANNOTATION, Obstacles};
 use operator_core::cluster::{ClusterNames, ValidatedCluster};
 use operator_core::rollout::Observed;
 use operator_pki::{Authority, CertificateFacts};
@@ -19,7 +17,8 @@ use super::super::apply::Applied;
 use super::super::error::{Error, kubernetes};
 use super::super::scope::{ClusterKey, Scope};
 use super::apply::Outcome;
-use super::{cluster_secret, dereference};
+use super::{cluster_secret, dereference, kept_authority};
+use crate::pass::authority_secret;
 
 /// The claims of volumes of a cluster's name, by ordinal, whosever they are.
 pub(super) fn claims(scope: &Scope, key: &ClusterKey) -> Vec<Claim> {
@@ -84,51 +83,31 @@ pub(super) async fn bring_up_to_date(
 ) {
     let known = known(scope, cluster, brokers);
     // Intermediates that were brought along are their owner's to keep.
-    let authority = match cluster.authority_secret {
+    let root = match cluster.authority_secret {
         Some(_) if authority.has_foreign_intermediates() => None,
         _ => fingerprint(authority.root_pem().as_bytes()),
     };
-    let enrols = cluster_secret(scope, cluster, &cluster.names.enrolment_ca_secret()).is_some();
+    let secret = cluster_secret(scope, cluster, &authority_secret(cluster));
+    let secret = secret.as_deref();
+    let secrets = CaSecrets {
+        root: root.as_deref(),
+        owners: secret.map(kube::ResourceExt::owner_references).unwrap_or_default(),
+        owns_enrolment_ca: secret
+            .is_some_and(|secret| kept_authority::owns_enrolment_ca(scope, cluster, secret)),
+    };
     for claim in claims(scope, key) {
         if claim.is_terminating {
             continue;
         }
-        if known.is_own(&claim) {
-            outcome.note(
-                note(scope, key, &claim, &cluster.cluster_id, authority.as_ref(), enrols).await,
-            );
+        let due = annotations_due(cluster, &claim, secrets);
+        if known.is_own(&claim) && !due.is_empty() {
+            outcome.note(annotate(scope, key, &claim, &json!(due)).await);
         }
         let is_small = claim.compared_with(cluster.storage.size_bytes) == Some(Ordering::Less);
         if claim.ordinal < cluster.replicas && is_small {
             grow(scope, key, &claim, &cluster.storage.size, outcome).await;
         }
     }
-}
-
-async fn note(
-    scope: &Scope,
-    key: &ClusterKey,
-    claim: &Claim,
-    cluster_id: &str,
-    authority: Option<&String>,
-    enrols: bool,
-) -> Result<Applied, Error> {
-    let is_authority_noted = authority.is_none() || claim.authority.as_ref() == authority;
-    let lacks_mark = enrols && claim.enrolment_ca.is_none();
-    if claim.cluster_id.as_deref() == Some(cluster_id) && is_authority_noted && !lacks_mark {
-        return Ok(Applied::Unchanged);
-    }
-    let mut annotations = json!({CLUSTER_ID_ANNOTATION: cluster_id});
-    if lacks_mark {
-        annotations[ENROLMENT_CA_ANNOTATION] = "true".into();
-    }
-    if let Some(authority) = authority {
-        annotations[AUTHORITY_ANNOTATION] = authority.as_str().into();
-        if claim.next_authority.is_some() {
-            annotations[NEXT_AUTHORITY_ANNOTATION] = Value::Null;
-        }
-    }
-    annotate(scope, key, claim, &annotations).await
 }
 
 /// Names a root on the claims among `owners`, before their Secret gets it. A later cluster takes up no other root.

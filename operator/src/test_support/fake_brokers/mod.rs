@@ -83,6 +83,12 @@ impl FakeBrokers {
         fake
     }
 
+    /// Independent brokers with a copy of this state.
+    #[must_use]
+    pub fn fork(&self) -> Self {
+        Self { state: Mutex::new(self.lock().clone()) }
+    }
+
     /// Endpoints of all brokers, by name.
     #[must_use]
     pub fn endpoints(&self) -> Vec<BrokerEndpoint> {

@@ -8,7 +8,7 @@ use broker_revocation::{DECLARED, List, Revocation, Revoked, Shard};
 use super::FakeBrokers;
 
 /// The records of the list, and a complete copy of it.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct RevokedList {
     pub(super) records: Policy,
     pub(super) list: List,

@@ -9,7 +9,7 @@ use broker_admin_api::{
 use broker_policy::records::{Digest, Provenance};
 use broker_policy::{Record, RecordKey, RecordSet};
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct State {
     pub(super) cluster_id: String,
     pub(super) brokers: BTreeMap<String, Broker>,
@@ -31,7 +31,7 @@ pub(super) struct State {
     pub(super) integration: IntegrationStatus,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Broker {
     pub(super) node_id: NodeId,
     pub(super) is_up: bool,
