@@ -2,16 +2,16 @@
 
 use std::hash::Hash;
 
-use futures::StreamExt;
-use kube::{Api, Client, Resource, ResourceExt};
-use kube_runtime::WatchStreamExt;
+use futures::{FutureExt as _, StreamExt as _};
+use kube::{Client, Resource, ResourceExt};
 use kube_runtime::reflector::{self, Store, store};
-use kube_runtime::watcher::{Config, Event, watcher};
+use kube_runtime::watcher::{Config, Event};
 use operator_api::kinds::Namespaced;
 use operator_core::policy::Editor;
 use tokio::task::JoinSet;
 
 use super::error::{CRDS_MISSING, is_crd_missing, watch_told};
+use super::watch::watch;
 
 /// The annotation that kubectl writes, as large as the object itself.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
@@ -64,24 +64,21 @@ impl Watches {
         P: reflector::Lookup<DynamicType = ()> + Clone + Send + Sync + 'static,
         F: Fn(&Change<'_, K>) + Send + 'static,
     {
-        let api: Api<K> = match &self.namespace {
-            Some(namespace) => Api::namespaced(self.kube_client.clone(), namespace),
-            None => Api::all(self.kube_client.clone()),
-        };
         let mut config = watch_config();
         if let Some(labels) = labels {
             config = config.labels(labels);
         }
         let (reader, mut writer) = store();
         let kind = K::kind(&()).into_owned();
-        let mut events = watcher(api, config).default_backoff().modify(prune).boxed();
-        self.tasks.spawn(async move {
+        let mut events = watch::<K>(self.kube_client.clone(), self.namespace.as_deref(), config);
+        let follow = async move {
             while let Some(event) = events.next().await {
                 if event.is_err() && is_declared(&kind) {
                     on_event(&Change::Failed);
                 }
                 match event {
                     Ok(event) => {
+                        let event = event.modify(prune);
                         writer.apply_watcher_event(&kept(&event, &mut keep));
                         notify(&event, &on_event);
                     }
@@ -97,7 +94,8 @@ impl Watches {
                     }
                 }
             }
-        });
+        };
+        self.tasks.spawn(follow.boxed());
         reader
     }
 }

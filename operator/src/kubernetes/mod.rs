@@ -23,6 +23,7 @@ mod scope;
 mod secrets;
 mod signer;
 mod status_writer;
+mod watch;
 
 pub use apply::APPLIED_ANNOTATION;
 pub use clock::Clock;
