@@ -183,7 +183,7 @@ async fn serve_peer(
 ) -> Result<(), ConnectionError> {
     let role = peer.claim(&port.context.records, None).role;
     let head_timeout = if role.is_ok() { HEAD_TIMEOUT } else { port.head_timeout };
-    let router = port.router.clone().layer(Extension(Arc::clone(&peer)));
+    let router = with_peer(&port.router, Arc::clone(&peer));
     let served = requests(stream, router, head_timeout);
     if role == Ok(AdminRole::Administrator) {
         let _place = port.certified.try_acquire()?;
@@ -193,6 +193,11 @@ async fn serve_peer(
         served = served => served,
         () = displaced(port, &peer) => Err("newer connections need the place".into()),
     }
+}
+
+/// The router for one connection. A layer on `router` itself would copy every route.
+pub(super) fn with_peer(router: &axum::Router, peer: Arc<Peer>) -> axum::Router {
+    axum::Router::new().fallback_service(router.clone()).layer(Extension(peer))
 }
 
 /// Holds a place until it is lost. Once the peer has proved a role, strangers can't take it.

@@ -6,14 +6,13 @@ use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-use axum::Extension;
 use tokio::net::UnixListener;
 use tokio::task::JoinSet;
 
 use super::AdminContext;
 use super::guard::{Peer, Proof};
 use super::routes::routes;
-use super::serve::{ACCEPT_PAUSE, OPEN_HEAD_TIMEOUT, requests};
+use super::serve::{ACCEPT_PAUSE, OPEN_HEAD_TIMEOUT, requests, with_peer};
 
 /// Connections at the same time. Further ones wait.
 const CONNECTIONS_MAX: usize = 8;
@@ -68,7 +67,7 @@ async fn accept(listener: UnixListener, context: AdminContext) {
         let allowed = [0, rustix::process::geteuid().as_raw()];
         if let Some(peer) = socket.peer_cred().ok().filter(|peer| allowed.contains(&peer.uid())) {
             let peer = Peer::new(None, Some(Proof::User(peer.uid())));
-            open.spawn(requests(socket, router.clone().layer(Extension(peer)), OPEN_HEAD_TIMEOUT));
+            open.spawn(requests(socket, with_peer(&router, peer), OPEN_HEAD_TIMEOUT));
         }
     }
 }
