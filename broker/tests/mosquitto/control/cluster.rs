@@ -40,10 +40,13 @@ fn a_change_on_any_broker_holds_on_all_when_its_answer_arrives() {
     let mut devices: Vec<_> = addresses.iter().map(|at| log_in(*at, "ann", "secret")).collect();
     for address in &addresses {
         let mut admin = administrator(*address);
-        for (verb, code) in [("remove", NOT_AUTHORIZED), ("add", NO_SUBSCRIBERS)] {
+        // A broker that has not heard from the leader lately can't rule out a persistent
+        // subscriber, and answers Success.
+        for (verb, codes) in [("remove", &[NOT_AUTHORIZED][..]), ("add", &[NO_SUBSCRIBERS, 0])] {
             admin.ok(&format!(r#"{verb}ClientRole "username":"ann","rolename":"client""#));
             for device in &mut devices {
-                assert_eq!(device.publish_acknowledged("t", b""), code);
+                let code = device.publish_acknowledged("t", b"");
+                assert!(codes.contains(&code), "{code:#04x} after {verb}ClientRole");
             }
         }
     }
