@@ -1,8 +1,8 @@
 //! MqttBackup and `foundedFrom.backup` in laptop mode, with real brokers and a real S3 store.
 
+use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +11,6 @@ use e2e::archives::{backup_manifest, cluster_manifest, manifest};
 use e2e::local::LocalUp;
 use e2e::program::{eventually, run};
 use serde_json::{Value, json};
-use test_kit::Process;
 use test_kit::certificates::{ALWAYS, Leaf, der, params};
 use test_servers::{Minio, PASSWORD, USER};
 use tokio::net::{TcpListener, TcpStream};
@@ -68,9 +67,14 @@ impl Site {
 /// Waits until the status contains all `words`, and returns it.
 async fn says(up: &LocalUp, kind: &str, name: &str, words: &[&str]) -> Result<Value> {
     let found = eventually(words[0], WITHIN, async || {
-        let status = up.get(kind, name)?["status"].take();
-        ensure!(words.iter().all(|word| status.to_string().contains(word)), "{status}");
-        Ok(status)
+        let mut object = up.get(kind, name)?;
+        let status = object["status"].to_string();
+        ensure!(
+            words.iter().all(|word| status.contains(word)),
+            "{}",
+            test_servers::summary(&object)
+        );
+        Ok(object["status"].take())
     });
     found.await.with_context(|| up.printed())
 }
@@ -93,21 +97,17 @@ fn cut_short(from: &Path, to: &Path) -> Result<()> {
     Ok(std::fs::write(to, &whole[..whole.len() - 40])?)
 }
 
-/// `s3s-fs` behind TLS with a certificate of its own.
+/// MinIO with the bucket `backups`, behind TLS with a self-signed certificate.
 struct S3 {
     endpoint: String,
     ca: String,
-    _process: Process,
+    minio: Minio,
 }
 
 impl S3 {
-    async fn start(root: &Path) -> Result<Self> {
-        let plain = test_kit::free_address();
-        let mut command = std::process::Command::new("s3s-fs");
-        command.args(["--host", "127.0.0.1", "--port", &plain.port().to_string()]);
-        command.args(["--access-key", "dunlin", "--secret-key", "right"]).arg(root);
-        let mut process = Process::spawn(command.stdout(Stdio::null()))?;
-        process.until_listening(plain)?;
+    async fn start(minio: Minio) -> Result<Self> {
+        minio.ask("backups", "-X PUT");
+        let plain: SocketAddr = minio.server.address().parse()?;
         let made = Leaf::self_signed(&params(&["127.0.0.1"], ALWAYS));
         let config = rustls::ServerConfig::builder()
             .with_no_client_auth()
@@ -124,12 +124,19 @@ impl S3 {
                 });
             }
         });
-        Ok(Self { endpoint, ca: made.alone, _process: process })
+        Ok(Self { endpoint, ca: made.alone, minio })
+    }
+
+    /// The names of the objects below the backups' prefix, sorted.
+    fn archives(&self) -> Vec<String> {
+        let listed = self.minio.ask("backups", "");
+        let keys = listed.split("<Key>mqtt/a/").skip(1);
+        keys.filter_map(|rest| Some(rest.split_once('<')?.0.to_owned())).collect()
     }
 
     /// An MqttBackup with its Secret.
     fn manifests(&self, name: &str, bucket: &str, key: Option<&str>, has_ca: bool) -> String {
-        let mut keys = json!({"AWS_ACCESS_KEY_ID": "dunlin"});
+        let mut keys = json!({"AWS_ACCESS_KEY_ID": USER});
         for (entry, value) in
             [("AWS_SECRET_ACCESS_KEY", key), ("ca.crt", has_ca.then_some(&*self.ca))]
         {
@@ -150,8 +157,8 @@ async fn bad_buckets_say_what_to_do(site: &Site, up: &LocalUp, s3: &S3) -> Resul
     let cases = [
         ("denied", "backups", Some("wrong"), true, ["AccessDenied", "keys in Secret denied"]),
         ("keyless", "backups", None, true, ["CredentialsMissing", "AWS_SECRET_ACCESS_KEY"]),
-        ("nowhere", "absent", Some("right"), true, ["DestinationFailed", "create the bucket"]),
-        ("untrusted", "backups", Some("right"), false, ["DestinationFailed", "as ca.crt"]),
+        ("nowhere", "absent", Some(PASSWORD), true, ["DestinationFailed", "create the bucket"]),
+        ("untrusted", "backups", Some(PASSWORD), false, ["DestinationFailed", "as ca.crt"]),
     ];
     site.put(
         "bad.yaml",
@@ -165,13 +172,9 @@ async fn bad_buckets_say_what_to_do(site: &Site, up: &LocalUp, s3: &S3) -> Resul
 
 #[test]
 fn manifests_and_a_bucket_bring_a_lost_cluster_back() -> Result<()> {
-    if run("s3s-fs", &["--help"]).is_err() {
-        test_kit::left_out("cargo install --locked --features binary s3s-fs@0.14.1");
-        return Ok(());
-    }
+    let Some(minio) = Minio::start() else { return Ok(()) };
     at_a_site(async |site| {
-        std::fs::create_dir_all(site.path("s3/backups"))?;
-        let (s3, bucket) = (S3::start(&site.path("s3")).await?, site.path("s3/backups/mqtt/a"));
+        let s3 = S3::start(minio).await?;
         let (up, people) = site.original().await?;
         bad_buckets_say_what_to_do(site, &up, &s3).await?;
         // Enough for an upload of two parts.
@@ -179,23 +182,23 @@ fn manifests_and_a_bucket_bring_a_lost_cluster_back() -> Result<()> {
         for n in 0..27 {
             ensure!(pump.publish(&telemetry(&format!("large/{n}")), &large, 1, true).await?);
         }
-        site.put("backup.yaml", s3.manifests("nightly", "backups", Some("right"), true))?;
+        site.put("backup.yaml", s3.manifests("nightly", "backups", Some(PASSWORD), true))?;
         let last = says(&up, "mqk", "nightly", &["BackedUp"]).await?["last"].take();
-        let good = files(&bucket)?;
+        let good = s3.archives();
         ensure!(json!(good) == json!([last["name"]]) && last["bytes"].as_u64() > Some(5 << 20));
         ensure!(pump.publish(&telemetry("retained"), "after the backup", 1, true).await?);
         drop((pump, up));
 
         let empty = site.up("empty")?;
         says(&empty, "mqk", "nightly", &["ForeignArchive", "foundedFrom"]).await?;
-        ensure!(files(&bucket)? == good, "an empty cluster leaves the archives alone");
+        ensure!(s3.archives() == good, "an empty cluster leaves the archives alone");
         drop(empty);
 
         site.found("fleet", json!({"backup": {"name": "nightly", "at": "latest"}}))?;
         let up = site.up("restored")?;
         wait_until_ready(&up)?;
         is_stored(&people.at(&up)?).await?;
-        let continued = files(&bucket)?;
+        let continued = s3.archives();
         ensure!(continued.len() == 1 && continued != good, "the series goes on: {continued:?}");
         Ok(())
     })
