@@ -101,7 +101,7 @@ impl Openssl {
     fn with_authority(self, lines: &str) -> Option<Self> {
         program("openssl")?;
         let probe = "
-            openssl req -new -nodes -newkey rsa:2048 -keyout probe.key -out probe.csr -subj /CN=probe
+            openssl req -new -nodes -newkey ed25519 -keyout probe.key -out probe.csr -subj /CN=probe
             openssl x509 -req -in probe.csr -signkey probe.key -out probe.crt
             openssl x509 -in probe.crt -noout -text | grep -q 'Version: 1 '";
         if self.try_run(probe).is_err() {

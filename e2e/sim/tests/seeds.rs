@@ -1,16 +1,25 @@
-//! Seeds that every test run simulates. `make sim` has more of them.
+//! Seeds that every test run simulates. `make test-full` runs the first 200, and `make sim` more.
 
-use broker_sim::{Count, Counts, run};
+use std::sync::OnceLock;
 
-/// Seeds of each test; the tests run beside each other.
+use broker_sim::{Count, Counts, Report, run};
+
+/// The first seeds together switch on every feature.
 const SEEDS: u64 = 8;
+const FURTHER_SEEDS: u64 = 2;
+
+/// Runs a seed below 128 once for all tests.
+fn run_once(seed: u64) -> &'static Report {
+    static REPORTS: [OnceLock<Report>; 128] = [const { OnceLock::new() }; _];
+    REPORTS[seed as usize].get_or_init(|| run(seed))
+}
 
 /// Runs seeds; gives what they have seen.
 fn nothing_is_wrong(seeds: std::ops::Range<u64>) -> Counts {
     let mut counts = Counts::default();
     for seed in seeds {
-        let report = run(seed);
-        if let Some(violation) = report.violation {
+        let report = run_once(seed);
+        if let Some(violation) = &report.violation {
             let lines: Vec<&str> = report.trace.lines().collect();
             let last = lines[lines.len().saturating_sub(40)..].join("\n");
             panic!(
@@ -27,7 +36,7 @@ fn nothing_is_wrong(seeds: std::ops::Range<u64>) -> Counts {
 fn the_same_seed_gives_the_same_down_to_each_frame_and_another_one_another() {
     let mut hashes = Vec::new();
     for seed in [2, 7, 8] {
-        let (first, second) = (run(seed), run(seed));
+        let (first, second) = (run(seed), run_once(seed));
         assert!(first.trace == second.trace, "the traces of seed {seed} differ");
         assert_eq!(first.hash, second.hash, "what the network carried under seed {seed} differs");
         assert!(first.trace.lines().count() > 500, "{}", first.trace);
@@ -61,7 +70,7 @@ fn nothing_is_wrong_under_the_first_seeds() {
 
 #[test]
 fn nothing_is_wrong_under_further_seeds() {
-    nothing_is_wrong(1 + SEEDS..1 + 2 * SEEDS);
+    nothing_is_wrong(1 + SEEDS..1 + SEEDS + FURTHER_SEEDS);
 }
 
 /// Each of these showed a bug once: proposals out of order (2, 5), a change of voters left half done

@@ -89,7 +89,10 @@ fn alerts_fire_and_stay_quiet_as_their_cases_say() {
     let test = folder.path().join("test.json");
     let mut failures = Vec::new();
     for case in cases() {
-        let rules = rules(case.lifetime_days.unwrap_or(90));
+        let mut rules = rules(case.lifetime_days.unwrap_or(90));
+        // promtool evaluates every rule for every minute, and a case checks only those that it names.
+        rules
+            .retain(|rule| case.fires.iter().chain(&case.quiet).any(|name| rule["alert"] == *name));
         let file = json!({"groups": [{"name": "all", "rules": rules}]});
         std::fs::write(folder.path().join("rules.json"), file.to_string()).unwrap();
         std::fs::write(&test, promtool_test(&case).to_string()).unwrap();
