@@ -51,7 +51,7 @@ fn run(mut programs: Vec<Program>, folder: &Path) -> Result<Summary> {
             let waiting = running.iter().filter(|one| one.program.waits).count();
             let room = (4 - running.len()).min(if waits { 3 - waiting } else { 4 });
             for program in programs.extract_if(.., |program| program.waits == waits).take(room) {
-                running.push(program.start(folder, cores + 1)?);
+                running.push(program.start(folder, cores)?);
             }
         }
         let progress = |ended: usize, running: &[Running]| {

@@ -57,13 +57,17 @@ impl Program {
         })
     }
 
-    /// As cargo starts it. One that only computes gives way, so that brokers keep their heartbeats.
+    /// As cargo starts it.
     fn command(&self) -> Command {
-        let mut command = Command::new("nice");
-        command.args(["-n", if self.waits { "0" } else { "10" }]).arg(&self.executable);
+        let mut command = Command::new(&self.executable);
         command.current_dir(&self.package).env("CARGO_MANIFEST_DIR", &self.package);
         command.args(&self.words).stdin(Stdio::null());
         command
+    }
+
+    /// Tests that wait need more threads than cores, and the largest program must not end last.
+    fn threads(&self, cores: usize) -> usize {
+        if self.waits { cores + 1 + self.tests / 300 } else { cores }
     }
 
     fn count(&self) -> Result<usize> {
@@ -75,14 +79,17 @@ impl Program {
     }
 
     /// Starts it. Its output goes to a file, since a process that it leaves would hold a pipe open.
-    pub(crate) fn start(self, folder: &Path, threads: usize) -> Result<Running> {
+    pub(crate) fn start(self, folder: &Path, cores: usize) -> Result<Running> {
         let log = folder.join(self.name.replace('/', "-")).with_extension("log");
         File::create(log.with_extension("left-out"))?;
         let file = File::create(&log)?;
         let mut command = self.command();
         if std::env::var_os("RUST_TEST_THREADS").is_none() {
-            command.arg(format!("--test-threads={threads}"));
+            command.arg(format!("--test-threads={}", self.threads(cores)));
         }
+        // libtest takes this option if the variable is set. To a rustc that a test starts, the value
+        // is the name of another crate, and so unlocks nothing.
+        command.args(["-Zunstable-options", "--report-time"]).env("RUSTC_BOOTSTRAP", "libtest");
         command.env("DUNLIN_TEST_LEFT_OUT", log.with_extension("left-out"));
         let child = command.stdout(file.try_clone()?).stderr(file).spawn()?;
         Ok(Running { program: self, started: Instant::now(), child, log })

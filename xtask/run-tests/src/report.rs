@@ -4,6 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write as _};
 use std::path::Path;
 
+/// How many of the slowest tests the summary names.
+const SLOWEST: usize = 10;
+
 /// How one program's tests went.
 #[derive(Debug, Default)]
 pub(crate) struct Outcome {
@@ -12,6 +15,8 @@ pub(crate) struct Outcome {
     failed: Vec<String>,
     /// The needs of each left-out test.
     left_out: BTreeMap<String, BTreeSet<String>>,
+    /// Each test with its wall time in seconds.
+    times: Vec<(String, f64)>,
     /// What the failed tests printed.
     pub(crate) details: String,
 }
@@ -19,7 +24,7 @@ pub(crate) struct Outcome {
 impl Outcome {
     /// Reads a program's output, and its list of left-out tests.
     pub(crate) fn read(output: &str, left_out: &str, has_succeeded: bool) -> Self {
-        let mut outcome = Self::default();
+        let mut outcome = Self { times: times(output), ..Self::default() };
         if !has_succeeded {
             let names = output.rsplit_once("\nfailures:\n").map_or("", |(_, names)| names);
             let names = names.lines().map_while(|line| line.strip_prefix("    "));
@@ -43,6 +48,16 @@ impl Outcome {
     }
 }
 
+/// Reads libtest's lines `test NAME ... ok <1.250s>`.
+fn times(output: &str) -> Vec<(String, f64)> {
+    let time = |line: &str| {
+        let (name, result) = line.strip_prefix("test ")?.split_once(" ... ")?;
+        let seconds = result.rsplit_once('<')?.1.strip_suffix("s>")?;
+        Some((name.to_owned(), seconds.parse().ok()?))
+    };
+    output.lines().filter_map(time).collect()
+}
+
 impl fmt::Display for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} passed", self.passed)?;
@@ -62,6 +77,9 @@ impl Summary {
         self.0.passed += outcome.passed;
         self.0.failed.extend(outcome.failed.into_iter().map(named));
         self.0.left_out.extend(outcome.left_out.into_iter().map(|(test, of)| (named(test), of)));
+        self.0.times.extend(outcome.times.into_iter().map(|(test, time)| (named(test), time)));
+        self.0.times.sort_by(|(_, one), (_, other)| other.total_cmp(one));
+        self.0.times.truncate(SLOWEST);
     }
 
     pub(crate) fn has_passed(&self) -> bool {
@@ -78,8 +96,14 @@ impl Summary {
 
     /// The closing lines. `list` is the file with [`Self::left_out_list`].
     pub(crate) fn text(&self, list: &Path) -> String {
-        let Outcome { passed, failed, left_out, .. } = &self.0;
+        let Outcome { passed, failed, left_out, times, .. } = &self.0;
         let mut text = String::from("\n");
+        if !times.is_empty() {
+            text.push_str("The slowest tests:\n");
+            for (test, seconds) in times {
+                let _ = writeln!(text, "{seconds:>6.1} s  {test}");
+            }
+        }
         if !left_out.is_empty() {
             let _ = writeln!(text, "Left out, once for each need ({} names them):", list.display());
             for (need, tests) in self.needs() {
@@ -142,6 +166,17 @@ mod tests {
         let text = "\nLeft out, once for each need (list names them):\n    \
             2  apt install curl kcat\n    1  root\n3 passed, 0 failed, 2 left out\n";
         assert_eq!(summed([Outcome::read(PASSED, list, true)]), (true, text.to_owned()));
+    }
+
+    #[test]
+    fn the_ten_slowest_tests_of_all_programs_are_named_slowest_first() {
+        let program = |seconds: [u32; 6]| {
+            let lines = seconds.map(|n| format!("test t{n} ... ok <{n}.500s>\n"));
+            Outcome::read(&(lines.concat() + PASSED), "", true)
+        };
+        let (_, text) = summed([[1, 11, 3, 9, 5, 7], [2, 4, 12, 6, 8, 10]].map(program));
+        let named = Vec::from_iter(text.lines().filter(|line| line.contains(" s  ")));
+        assert_eq!(named, Vec::from_iter((3..=12).rev().map(|n| format!("{n:>4}.5 s  p t{n}"))));
     }
 
     #[test]
