@@ -4,6 +4,7 @@
 #   KIND_NODE_IMAGE   the node image (kind's own default when unset)
 #   E2E_KEEP=1        keep the cluster afterwards and use it again at the next run
 #   E2E_ONLY=a,b      run only the scenarios whose names contain one of these words (the installation always runs)
+#   E2E_SMOKE=1       run only the smoke scenarios, without the tests of e2e/install
 #   E2E_EDITS=100     how many edits of a rule are timed
 #   BINARIES=FOLDER   programs that are built already, in place of the release build
 #   E2E_OPERATOR=PATH an mqtt-operator that is built already, in place of the release build; kubectl-mqtt lies beside it
@@ -12,7 +13,11 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 cargo=${CARGO:-cargo}
 target=${CARGO_TARGET_DIR:-target}; mkdir -p "$target"; target=$(cd "$target" && pwd)
-for program in kind kubectl helm docker cargo-deb mosquitto_pub mosquitto_passwd psql s3s-fs; do
+smoke=
+[ "${E2E_SMOKE:-0}" != 1 ] || smoke=--smoke
+needed=(kind kubectl helm docker mosquitto_pub)
+[ -n "$smoke" ] || needed+=(cargo-deb mosquitto_passwd psql s3s-fs)
+for program in "${needed[@]}"; do
 	command -v "$program" >/dev/null || { echo "make e2e needs $program on PATH" >&2; exit 1; }
 done
 version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml | head -n 1)
@@ -28,15 +33,19 @@ programs=(--bin mqtt-broker --bin dunlin-e2e)
 binaries=${BINARIES:-$target/release}
 operator=${E2E_OPERATOR:-$binaries/mqtt-operator}
 [ -n "${BINARIES:-}" ] || "$cargo" build --workspace --release "${programs[@]}"
-make --no-print-directory chart deb BINARIES="$binaries"
-./images/build.sh "$binaries/mqtt-broker" "$prefix/mqtt-broker:$next"
-./images/build.sh "$binaries/mqtt-broker" "$prefix/mqtt-broker:$version"
-./images/build.sh "$operator" "$prefix/mqtt-operator:$version"
-./images/build.sh "$(command -v s3s-fs)" "$prefix/s3s-fs:$version"
-# A broker that starts and never becomes ready: another program, which does not know a broker's arguments.
-mkdir -p "$images/$broken"
-install -m 755 "$binaries/dunlin-e2e" "$images/$broken/mqtt-broker"
-./images/build.sh "$images/$broken/mqtt-broker" "$prefix/mqtt-broker:$broken"
+built=()
+image() { ./images/build.sh "$1" "$prefix/$2"; built+=("$prefix/$2"); }
+make --no-print-directory chart
+image "$binaries/mqtt-broker" "mqtt-broker:$next"
+image "$binaries/mqtt-broker" "mqtt-broker:$version"
+image "$operator" "mqtt-operator:$version"
+if [ -z "$smoke" ]; then
+	make --no-print-directory deb BINARIES="$binaries"
+	image "$(command -v s3s-fs)" "s3s-fs:$version"
+	# A broker that starts and never becomes ready: another binary, which does not know a broker's arguments.
+	install -D -m 755 "$binaries/dunlin-e2e" "$images/$broken/mqtt-broker"
+	image "$images/$broken/mqtt-broker" "mqtt-broker:$broken"
+fi
 
 cluster=$(sed -n 's/^name: *//p' kind-config.yaml)
 export KUBECONFIG=$target/e2e-kubeconfig
@@ -45,14 +54,16 @@ export KUBECONFIG=$target/e2e-kubeconfig
 [ "${E2E_KEEP:-0}" = 1 ] || trap 'kind delete cluster --name "$cluster"' EXIT
 if ! kind get clusters 2>/dev/null | grep -qx "$cluster"; then
 	kind create cluster --config kind-config.yaml ${KIND_NODE_IMAGE:+--image "$KIND_NODE_IMAGE"} --wait 180s
-	./e2e/install/chart.sh "$chart" "$operator"
-	./e2e/install/deb.sh dist/dunlin-broker_"$version"-*.deb "$cluster-control-plane"
+	if [ -z "$smoke" ]; then
+		./e2e/install/chart.sh "$chart" "$operator"
+		./e2e/install/deb.sh dist/dunlin-broker_"$version"-*.deb "$cluster-control-plane"
+	fi
 	[ -z "${E2E_ADDONS:-}" ] || $E2E_ADDONS "$cluster"
 else
 	echo "== the cluster was kept: the tests of e2e/install need a new one, and are left out"
 	kind export kubeconfig --name "$cluster"
 fi
-kind load docker-image --name "$cluster" "$prefix/mqtt-broker:$version" "$prefix/mqtt-broker:$next" "$prefix/mqtt-broker:$broken" "$prefix/mqtt-operator:$version" "$prefix/s3s-fs:$version"
+kind load docker-image --name "$cluster" "${built[@]}"
 
 PATH=$(cd "$(dirname "$operator")" && pwd):$PATH
-"$binaries/dunlin-e2e" kind --chart "$chart" --version "$version" --next-version "$next" --broken-version "$broken" --edits "${E2E_EDITS:-100}" --only "${E2E_ONLY:-}"
+"$binaries/dunlin-e2e" kind --chart "$chart" --version "$version" --next-version "$next" --broken-version "$broken" --edits "${E2E_EDITS:-100}" --only "${E2E_ONLY:-}" $smoke

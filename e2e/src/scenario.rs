@@ -12,6 +12,7 @@ use anyhow::Result;
 pub struct Report {
     counts: Mutex<Counts>,
     only: Vec<String>,
+    is_smoke_run: bool,
     diagnose: Box<dyn Fn() + Sync>,
 }
 
@@ -24,7 +25,7 @@ struct Counts {
 
 impl fmt::Debug for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { counts, only, diagnose: _ } = self;
+        let Self { counts, only, .. } = self;
         f.debug_struct("Report").field("counts", counts).field("only", only).finish_non_exhaustive()
     }
 }
@@ -35,7 +36,13 @@ impl Report {
     #[must_use]
     pub fn new(only: &str, diagnose: impl Fn() + Sync + 'static) -> Self {
         let only = only.split(',').filter(|word| !word.is_empty()).map(str::to_owned).collect();
-        Self { counts: Mutex::default(), only, diagnose: Box::new(diagnose) }
+        Self { counts: Mutex::default(), only, is_smoke_run: false, diagnose: Box::new(diagnose) }
+    }
+
+    /// In a smoke run, only [`Report::smoke`] and [`Report::required`] scenarios run.
+    #[must_use]
+    pub fn smoke_run(self, is_smoke_run: bool) -> Self {
+        Self { is_smoke_run, ..self }
     }
 
     fn counts(&self) -> MutexGuard<'_, Counts> {
@@ -44,6 +51,20 @@ impl Report {
 
     /// Runs one scenario, at most for `within`, and prints how it went; not when it is left out, and not after a failure.
     pub async fn scenario(
+        &self,
+        name: &str,
+        within: Duration,
+        steps: impl Future<Output = Result<()>>,
+    ) {
+        if self.is_smoke_run {
+            println!("---- {name}: not a smoke scenario");
+            return;
+        }
+        self.smoke(name, within, steps).await;
+    }
+
+    /// As [`Report::scenario`], for a scenario that is also part of a smoke run.
+    pub async fn smoke(
         &self,
         name: &str,
         within: Duration,
@@ -140,6 +161,18 @@ mod tests {
             (false, vec!["install".into(), "upgrade".into(), "diagnosed".into()])
         );
         assert_eq!(run("", names, "nothing"), (true, names.map(str::to_owned).to_vec()));
+    }
+
+    #[tokio::test]
+    async fn a_smoke_run_has_only_the_smoke_scenarios_and_a_full_run_has_all() {
+        for (is_smoke_run, expected) in [(true, 2), (false, 3)] {
+            let report = Report::new("", || {}).smoke_run(is_smoke_run);
+            report.required("install", WITHIN, async { Ok(()) }).await;
+            report.smoke("upgrade", WITHIN, async { Ok(()) }).await;
+            assert_eq!(report.counts().passed, 2);
+            report.scenario("removal", WITHIN, async { Ok(()) }).await;
+            assert_eq!(report.counts().passed, expected);
+        }
     }
 
     #[test]

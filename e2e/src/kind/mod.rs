@@ -53,6 +53,9 @@ pub struct KindArgs {
     /// Run only the scenarios whose names contain one of these words (comma-separated).
     #[arg(long, default_value = "")]
     pub only: String,
+    /// Run only the smoke scenarios, as the first tier of CI does.
+    #[arg(long)]
+    pub smoke: bool,
     /// How many edits of a rule are timed.
     #[arg(long, default_value_t = 100)]
     pub edits: usize,
@@ -62,7 +65,8 @@ pub struct KindArgs {
 pub fn run(runtime: &Runtime, args: &KindArgs) -> bool {
     let cluster = Cluster::new("iot");
     let diagnosed = cluster.clone();
-    let report = Report::new(&args.only, move || diagnostics::print(&diagnosed));
+    let report =
+        Report::new(&args.only, move || diagnostics::print(&diagnosed)).smoke_run(args.smoke);
     let (c, r) = (&cluster, &report);
     runtime.block_on(first(r, c, args));
     // Scenarios block in kubectl, so each lane has a thread.
@@ -83,24 +87,24 @@ async fn first(r: &Report, c: &Cluster, args: &KindArgs) {
     let edits_take = Duration::from_secs(120 + 5 * args.edits as u64);
     let name = "chart and manifests give a ready cluster";
     r.required(name, minutes(8), install::run(c, &args.chart)).await;
-    r.scenario("objects are as promised", minutes(2), install::objects(c)).await;
-    r.scenario("mqtt over tls from outside", minutes(3), policy::traffic(c)).await;
-    r.scenario("passwords are in secrets only", minutes(2), install::secrets(c)).await;
-    r.scenario("the plugin inspects and operates", minutes(3), plugin::run(c)).await;
-    r.scenario("rbac gives roles in the admin api", minutes(2), roles::run(c)).await;
+    r.smoke("objects are as promised", minutes(2), install::objects(c)).await;
+    r.smoke("mqtt over tls from outside", minutes(3), policy::traffic(c)).await;
+    r.smoke("passwords are in secrets only", minutes(2), install::secrets(c)).await;
+    r.smoke("the plugin inspects and operates", minutes(3), plugin::run(c)).await;
+    r.smoke("rbac gives roles in the admin api", minutes(2), roles::run(c)).await;
     let name = "bad manifests are refused with a sentence";
-    r.scenario(name, minutes(2), policy::refused(c)).await;
+    r.smoke(name, minutes(2), policy::refused(c)).await;
     let name = "an edited rule is enforced on all brokers";
-    r.scenario(name, edits_take, policy::edits(c, args.edits)).await;
+    r.smoke(name, edits_take, policy::edits(c, args.edits)).await;
     r.scenario("monitoring installs itself", minutes(5), monitoring::run(c)).await;
 }
 
 /// What disturbs the quickstart's cluster, or restarts the operator.
 async fn under_faults(r: &Report, c: &Cluster) {
-    r.scenario("a deleted user is refused", minutes(3), policy::deleted_user(c)).await;
+    r.smoke("a deleted user is refused", minutes(3), policy::deleted_user(c)).await;
     r.scenario("the plugin revokes a certificate", minutes(4), plugin::revoke(c)).await;
     let fault = faults::under_traffic(c, faults::kill_pod(c));
-    r.scenario("a killed broker comes back", minutes(10), fault).await;
+    r.smoke("a killed broker comes back", minutes(10), fault).await;
     let fault = faults::under_traffic(c, faults::lose_disk(c));
     r.scenario("a lost disk joins, never bootstraps", minutes(8), fault).await;
     let fault = faults::under_traffic(c, faults::restart_operator(c));
@@ -108,8 +112,8 @@ async fn under_faults(r: &Report, c: &Cluster) {
     r.scenario("a rotation of the root under traffic", minutes(8), rotation::run(c)).await;
     let name = "integrations lose nothing with a new password and a deleted pod";
     r.scenario(name, minutes(8), rules::lose_nothing(c)).await;
-    r.scenario("schemas refuse bad data", minutes(3), schemas::refuse_bad_data(c)).await;
-    r.scenario("an extension runs and is swapped", minutes(3), extensions::run_and_swap(c)).await;
+    r.smoke("schemas refuse bad data", minutes(3), schemas::refuse_bad_data(c)).await;
+    r.smoke("an extension runs and is swapped", minutes(3), extensions::run_and_swap(c)).await;
     let name = "scaled from 3 to 5 and back under traffic";
     r.scenario(name, minutes(15), scale::up_and_down(c)).await;
 }
@@ -137,7 +141,7 @@ async fn in_other_namespaces(r: &Report, args: &KindArgs) {
 async fn last(r: &Report, c: &Cluster, args: &KindArgs) {
     let v = Versions { from: &args.version, to: &args.next_version, broken: &args.broken_version };
     let name = "upgrade under traffic with an operator restart";
-    r.scenario(name, minutes(12), upgrade::roll(c, v)).await;
+    r.smoke(name, minutes(12), upgrade::roll(c, v)).await;
     let name = "a version without an image waits for its window and stops the upgrade";
     r.scenario(name, minutes(8), upgrade::stop(c, v.from, &format!("{}-absent", v.from))).await;
     let name = "an upgrade to a version that crashes is reverted under traffic";
