@@ -25,6 +25,8 @@ export DUNLIN_NODE := $(NODE_VERSION)
 endif
 # The programs that users run.
 PROGRAMS := --bin mqtt-broker --bin mqtt-operator --bin kubectl-mqtt
+# An unoptimised build that shares every crate with `make test`.
+DEV_BUILD := $(CARGO) build --workspace --example test-features
 CONSOLE := broker/console
 BROWSER  = BINARIES=$(abspath $(or $(BINARIES),$(TARGET)/debug)) CHROMIUM=$${CHROMIUM:-$$(command -v chromium)}
 # What `cargo clippy` does, for any command of cargo. So rustdoc takes the crates that clippy has checked.
@@ -33,9 +35,9 @@ LINTED   = RUSTC_WORKSPACE_WRAPPER=clippy-driver CLIPPY_ARGS=-Dwarnings $(CARGO)
 ON_SDK   = for crate in sdk/rust examples/extension; do CARGO_TARGET_DIR=$(TARGET)/tmp/sdk $(CARGO) $(1) --manifest-path $$crate/Cargo.toml $(2); done
 WASM    := wasm32-unknown-unknown
 # The parts of `make verify`.
-CHECKS := $(addprefix check-,format clippy console without-drivers rustdoc tree licences charts workflows go)
+CHECKS := $(addprefix check-,format clippy sdk console without-drivers rustdoc tree licences charts workflows go)
 
-.PHONY: $(CHECKS) help build run example-fleet example-pipeline example-bridge example-schemas example-extension example-stream test test-console screenshot test-tools test-previous test-confined test-long sim chaos fuzz e2e e2e-pki bench bench-instructions bench-micro verify fix crds images push images-multiarch push-multiarch arm-test chart deb install-test clean
+.PHONY: $(CHECKS) help build build-quick run example-fleet example-pipeline example-bridge example-schemas example-extension example-stream test test-full test-console screenshot test-tools test-previous test-confined test-long sim chaos fuzz e2e e2e-pki bench bench-instructions bench-micro verify fix crds images push images-multiarch push-multiarch arm-test chart deb install-test clean
 
 help: ## what there is
 	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 25
@@ -43,12 +45,16 @@ help: ## what there is
 build: ## the release binaries: broker, operator and the tools that test and measure them
 	$(CARGO) build --workspace --release $(PROGRAMS) --bin mqtt-broker-fleet --bin mqtt-bench --bin broker-sim --bin dunlin-e2e
 
-run: ## three brokers on this machine from examples/quickstart, until Ctrl-C
-	$(CARGO) build --workspace --profile quick $(PROGRAMS)
+build-quick: ## the unoptimised broker, operator and plugin, in target/quick
+	$(DEV_BUILD) $(PROGRAMS)
+	@mkdir -p $(TARGET)/quick && ln -f $(addprefix $(TARGET)/debug/,$(filter-out --bin,$(PROGRAMS))) $(TARGET)/quick/
+
+run: build-quick ## three brokers on this machine from examples/quickstart, until Ctrl-C
 	$(TARGET)/quick/mqtt-operator local up -f examples/quickstart/
 
-example-fleet: ## a few hundred simulated devices and the console on this machine, until Ctrl-C
-	$(CARGO) build --workspace --profile quick $(PROGRAMS) --bin example-fleet
+example-fleet: build-quick ## a few hundred simulated devices and the console on this machine, until Ctrl-C
+	$(DEV_BUILD) --bin example-fleet
+	@ln -f $(TARGET)/debug/example-fleet $(TARGET)/quick/
 	./examples/fleet/run.sh $(TARGET)/quick
 
 example-pipeline: ## devices, a rule and PostgreSQL on this machine
@@ -56,15 +62,17 @@ example-bridge: ## a bridge to Mosquitto on this machine
 example-schemas: ## schemas that check JSON and Protobuf on this machine
 example-stream: ## messages by HTTP, a replay and a group on this machine
 example-extension: ## an extension in Rust that turns binary frames into JSON on this machine
-example-pipeline example-bridge example-schemas example-extension example-stream:
-	$(CARGO) build --workspace --profile quick $(PROGRAMS)
+example-pipeline example-bridge example-schemas example-extension example-stream: build-quick
 	./examples/$(@:example-%=%)/run.sh $(TARGET)/quick
 
 test: ## unit, golden and property tests, controllers, real brokers and clients on loopback (CRATE=broker-core, ONLY=word)
 	./e2e/test.sh
 
+test-full: ## the second tier: every scenario on kind, 200 simulation seeds, rustdoc, the build without drivers
+	./e2e/full.sh
+
 test-console: $(CONSOLE)/node_modules ## the console in Chromium, against real brokers (ONLY=word)
-	$(if $(BINARIES),@true,$(CARGO) build --workspace --examples $(PROGRAMS) --bin example-fleet)
+	$(if $(BINARIES),@true,$(DEV_BUILD) $(PROGRAMS) --bin example-fleet)
 	$(BROWSER) npm test --silent --prefix $(CONSOLE) -- $(if $(ONLY),--grep "$(ONLY)")
 
 screenshot: ## the README's picture of the console, from the example's fleet
@@ -80,13 +88,13 @@ test-previous: ## build the previous version once, and test upgrades from it
 	./e2e/previous.sh >/dev/null
 	ONLY=previous ./e2e/test.sh
 
-test-confined: ## extensions that misbehave, in the release build and in that of `make run`
+test-confined: ## extensions that misbehave, with the profiles release and quick
 	for profile in quick release; do \
 		$(CARGO) build --workspace --profile $$profile --bin mqtt-broker; \
 		DUNLIN_TEST_BROKER=$(abspath $(TARGET))/$$profile/mqtt-broker CRATE=broker ONLY=confined ./e2e/test.sh; \
 	done
 
-test-long: ## the tests that CI has no time for: the installation from git, fuzzing, chaos and arm64; and upgrades
+test-long: ## the tests that neither tier of CI has time for: the installation from git, fuzzing, chaos and arm64; and upgrades
 	$(MAKE) test-previous
 	$(MAKE) test-confined
 	$(MAKE) install-test
@@ -135,8 +143,9 @@ endif
 check-format:
 	$(CARGO) fmt --all --check
 	$(call ON_SDK,fmt,--check)
-check-clippy:
+check-clippy: check-sdk
 	$(LINTED) check --quiet --workspace --all-targets
+check-sdk:
 	$(call ON_SDK,clippy,--quiet --all-targets -- -D warnings)
 	@if [ -d "$$(rustc --print target-libdir --target $(WASM))" ]; then $(call ON_SDK,clippy,--quiet --target $(WASM) -- -D warnings); \
 	else echo "Rust lacks the target $(WASM): the SDK's imports were not checked"; fi
@@ -149,7 +158,7 @@ check-without-drivers:
 check-rustdoc:
 	RUSTDOC=$(CURDIR)/xtask/rustdoc-alone.sh RUSTDOCFLAGS="-D warnings" $(LINTED) doc --quiet --workspace --no-deps --lib --examples $(PROGRAMS) --bin dunlin-e2e --bin xtask --bin run-tests
 check-tree:
-	$(CARGO) build --quiet --workspace --examples --bin xtask $(PROGRAMS)
+	$(DEV_BUILD) --quiet --bin xtask $(PROGRAMS)
 	$(TARGET)/debug/xtask tidy
 	$(TARGET)/debug/xtask conformance
 	$(TARGET)/debug/xtask crds --check
@@ -168,7 +177,7 @@ check-go:
 fix: ## format, and write the generated files anew
 	$(CARGO) fmt --all
 	$(call ON_SDK,fmt)
-	$(CARGO) build --workspace --examples --bin xtask $(PROGRAMS)
+	$(DEV_BUILD) --bin xtask $(PROGRAMS)
 	$(TARGET)/debug/xtask crds
 	$(TARGET)/debug/xtask reference
 	@if command -v helm >/dev/null; then ./charts/golden.sh; fi

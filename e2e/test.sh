@@ -11,10 +11,12 @@ target=${CARGO_TARGET_DIR:-target}; mkdir -p "$target/tests"; target=$(cd "$targ
 echo "== building"
 packages=(--workspace --bins)
 [ -z "${CRATE:-}" ] || packages=(--package "$CRATE" --package workspace-features)
-# The tests of these crates start the programs of others. With --examples, cargo resolves the features of the tests.
-case ${CRATE:-} in e2e | operator) "$cargo" build --workspace --bins --examples ;; esac
+# The tests of these crates start the binaries of other crates.
+case ${CRATE:-} in e2e | operator) "$cargo" build --workspace --bins --example test-features ;; esac
 "$cargo" build "${packages[@]}" --tests --message-format json-render-diagnostics >"$target/tests/build.json"
-"$cargo" build --quiet --package run-tests
+"$cargo" build --quiet --workspace --bin run-tests --example test-features
+# Some tests run cargo on the examples, as a user would.
+unset RUSTC_WORKSPACE_WRAPPER
 echo "== built in $SECONDS s"
 
 if previous=$(./e2e/previous.sh --if-built); then export DUNLIN_PREVIOUS_BROKER=$previous; fi

@@ -73,12 +73,14 @@ struct Sources {
 /// Names each dependency of a member that its sources don't name, and each one of the workspace's
 /// table that no member takes.
 pub(crate) fn check(root: &Path, breaches: &mut Vec<String>) -> Result<()> {
+    let workspace = fs::read_to_string(root.join("Cargo.toml")).context("Cargo.toml")?;
     let mut taken = BTreeSet::new();
     for package in packages(root)? {
         let name = package["name"].as_str().context("cargo metadata: name")?;
         let manifest = package["manifest_path"].as_str().context("cargo metadata: manifest")?;
         let folder = Path::new(manifest).parent().context("a manifest lies in a folder")?;
         let sources = Sources::read(folder)?;
+        breaches.extend(crate::profile::inactive_assertions(&workspace, name, &sources.all));
         let dependencies = package["dependencies"].as_array().context("cargo metadata")?;
         for dependency in dependencies {
             let wanted = dependency["name"].as_str().context("cargo metadata: dependency")?;
@@ -98,8 +100,7 @@ pub(crate) fn check(root: &Path, breaches: &mut Vec<String>) -> Result<()> {
             }
         }
     }
-    let manifest = fs::read_to_string(root.join("Cargo.toml")).context("Cargo.toml")?;
-    for name in table(&manifest).filter(|name| !taken.contains(*name)) {
+    for name in table(&workspace).filter(|name| !taken.contains(*name)) {
         breaches.push(format!("Cargo.toml: no member depends on {name}"));
     }
     let united = libraries(root, &["--package", FEATURES])?;

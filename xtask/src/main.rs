@@ -13,6 +13,7 @@ mod docs;
 mod generated;
 mod health;
 mod links;
+mod profile;
 mod reference;
 mod tidy;
 

@@ -1,0 +1,28 @@
+#!/usr/bin/env bash
+# `make test-full`: the second tier of tests, with unoptimised binaries. A part that fails does not stop the others.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+target=${CARGO_TARGET_DIR:-target}; mkdir -p "$target"; target=$(cd "$target" && pwd)
+build=("${CARGO:-cargo}" build --quiet --workspace --example test-features)
+failed=()
+
+# part NAME COMMAND...
+part() {
+	local began=$SECONDS verdict=ok
+	echo "== $1"
+	"${@:2}" || { verdict=FAILED; failed+=("$1"); }
+	echo "== $1: $verdict after $((SECONDS - began)) s"
+}
+
+# Optimising this one crate takes a minute, and makes the seeds three times as fast.
+simulation() {
+	"${build[@]}" --bin broker-sim --config profile.dev.package.broker-sim.opt-level=2 &&
+		make --silent sim SEEDS=200 BINARIES="$target/debug"
+}
+
+"${build[@]}" --bins
+part 'scenarios on kind' make --silent e2e BINARIES="$target/debug" E2E_EDITS=20
+part simulation simulation
+part rustdoc make --silent check-rustdoc
+part 'build without drivers' make --silent check-without-drivers
+[ ${#failed[@]} = 0 ] || { printf 'FAILED %s\n' "${failed[@]}"; exit 1; }
