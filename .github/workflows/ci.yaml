@@ -1,4 +1,4 @@
-# Every push runs the checks of .ci/run. A tag such as v0.2.0 also publishes signed images, the chart and the Debian packages.
+# Every push runs the first tier of tests. A tag such as v0.2.0 runs both tiers, and publishes signed images, the chart and the Debian packages.
 name: ci
 on:
   push:
@@ -10,27 +10,17 @@ permissions:
 
 jobs:
   check:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 90
-    steps:
-    # The tests of upgrades build an earlier commit.
-    - uses: actions/checkout@v5
-      with: {fetch-depth: 0, persist-credentials: false}
-    - uses: mamba-org/setup-micromamba@v2
-      with: {environment-name: ci, create-args: kubernetes-server=1.34}
-    - uses: actions/setup-go@v5
-      with: {go-version: stable, cache: false}
-    - name: Make room for the builds
-      run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
-    - name: Run the checks
-      shell: bash -el {0}
-      env:
-        E2E_ADDONS: e2e/install/prometheus-crds.sh
-      run: sudo -E env "PATH=$PATH" "JAVA_HOME=$JAVA_HOME_17_X64" .ci/run
+    uses: ./.github/workflows/tests.yaml
+    with: {tier: quick}
+
+  full:
+    if: github.ref_type == 'tag'
+    uses: ./.github/workflows/tests.yaml
+    with: {tier: full}
 
   packages:
     if: github.ref_type == 'tag'
-    needs: check
+    needs: [check, full]
     strategy:
       matrix:
         # A package runs on the release that built it, and on newer ones.
