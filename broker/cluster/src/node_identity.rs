@@ -1,6 +1,6 @@
 //! Who a data directory is: its node id, its cluster and its broker's name. IO.
 //!
-//! Written once, when the directory is first used. A directory of another cluster is refused, so
+//! Written when the directory is first used. A directory with data of another cluster is refused, so
 //! that a disk that was attached to the wrong broker harms neither cluster.
 
 use std::fs;
@@ -132,7 +132,8 @@ struct FileVersion {
 }
 
 impl Identity {
-    /// Reads the directory's identity, or gives it one when it is new.
+    /// Reads the directory's identity, or gives it one when it is new. A directory of another
+    /// cluster counts as new if it has never held Raft state.
     ///
     /// # Errors
     /// `ForeignCluster` and `ForeignBroker` when it belongs to someone else, `Missing` when it
@@ -150,6 +151,14 @@ impl Identity {
             }
             Err(source) => return Err(IdentityError::Io { path, source }),
         };
+        if identity.cluster_id != cluster_id && directory.is_unused() {
+            let previous = identity.cluster_id;
+            tracing::info!(
+                previous,
+                "the data directory has no Raft state: replacing its identity"
+            );
+            return assign(path, cluster_id, name);
+        }
         let path = directory.path().to_owned();
         if identity.cluster_id != cluster_id {
             let expected = cluster_id.to_owned();
@@ -268,6 +277,11 @@ fn create(
         // A new id for an old log would be two nodes in one.
         return Err(IdentityError::Missing { path: directory.path().to_owned() });
     }
+    assign(path, cluster_id, name)
+}
+
+/// Writes an identity with a new node ID.
+fn assign(path: PathBuf, cluster_id: &str, name: &str) -> Result<Identity, IdentityError> {
     let identity = Identity {
         node_id: NodeId(random()?),
         cluster_id: cluster_id.to_owned(),
@@ -300,6 +314,7 @@ mod tests {
         let temporary = tempfile::tempdir().unwrap();
         let directory = DataDirectory::open(temporary.path()).unwrap();
         Identity::open(&directory, "01K", "fleet-0").unwrap();
+        fs::write(directory.log_path().join("0000000000000001.log"), b"x").unwrap();
         let error = Identity::open(&directory, "02K", "fleet-0").unwrap_err();
         assert!(matches!(error, IdentityError::ForeignCluster { .. }));
         assert!(error.to_string().contains("cluster 01K"), "{error}");

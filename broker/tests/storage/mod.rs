@@ -4,6 +4,7 @@ mod backup;
 mod durable;
 mod failed_sync;
 mod full_disk;
+mod identity;
 mod kill;
 mod queues_on_disk;
 mod torn_log;

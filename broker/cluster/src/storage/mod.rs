@@ -24,6 +24,7 @@ mod segment_file;
 mod segments;
 mod snapshot_content;
 mod snapshot_store;
+mod unused;
 
 pub use data_directory::{DataDirectory, DataDirectoryError, LockHolder, count_set_aside};
 pub(crate) use free_space::into_io;

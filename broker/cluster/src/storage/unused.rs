@@ -1,0 +1,53 @@
+//! Recognises a data directory that has never held Raft state. IO: reads only.
+
+use std::path::Path;
+use std::{fs, io};
+
+use super::DataDirectory;
+
+/// What a broker may write before it joins a cluster. None of it is replicated state.
+const LOCAL_ENTRIES: [&str; 9] = [
+    "admin.sock",
+    "claimed",
+    "history",
+    "identity.json",
+    "identity.json.new",
+    "lock",
+    "revocation-lists",
+    "starts",
+    "starts.new",
+];
+
+impl DataDirectory {
+    /// Whether it has never held a vote, a log entry, a snapshot or a segment. Unknown and
+    /// unreadable files count as data.
+    pub(crate) fn is_unused(&self) -> bool {
+        all_entries(self.path(), holds_no_state).unwrap_or(false)
+    }
+}
+
+fn holds_no_state(name: &str, path: &Path) -> io::Result<bool> {
+    let is_empty = || all_entries(path, |_, _| Ok(false));
+    match name {
+        // The first record creates a log segment, and the last segment is never purged.
+        "log" => all_entries(path, |name, path| {
+            Ok(name == "spare" && fs::read(path)?.iter().all(|byte| *byte == 0))
+        }),
+        "snapshots" | "segments" => is_empty(),
+        // Every ext4 volume has it, and often only root may read it.
+        "lost+found" => {
+            is_empty().or_else(|error| Ok(error.kind() == io::ErrorKind::PermissionDenied))
+        }
+        _ => Ok(LOCAL_ENTRIES.contains(&name)),
+    }
+}
+
+fn all_entries(directory: &Path, test: fn(&str, &Path) -> io::Result<bool>) -> io::Result<bool> {
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        if !test(&entry.file_name().to_string_lossy(), &entry.path())? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
