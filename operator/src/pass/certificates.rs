@@ -135,7 +135,11 @@ impl<B: Backend> Pass<'_, B> {
         let archived = self.archive().map(|archive| &archive.identities);
         let archived = archived.filter(|it| found.is_none_or(|found| !it.has_authority(found)));
         let archived = archived.map(|identities| identities.authority());
-        let (other, mut admin) = (self.other_authority(), None);
+        let may_inherit = self.cluster.authority_secret.is_none() && self.archive().is_none();
+        let retained = may_inherit.then(|| backend.retained_external_ca()).flatten();
+        // Devices depend on a predecessor's CAs, so only a rotation may replace them.
+        let is_in_use = self.is_founded || retained.is_some();
+        let (other, mut admin) = (self.other_authority().or(retained), None);
         let (own, in_force) = if self.cluster.authority_secret.is_none() {
             (archived.as_ref().or(found), other.as_ref())
         } else {
@@ -149,7 +153,7 @@ impl<B: Backend> Pass<'_, B> {
         };
         let stored = Stored { own, in_force, admin: admin.as_ref() };
         let remembered = self.remembered_authority();
-        let wish = wish(self.cluster, given.as_ref(), self.is_founded, remembered.in_use());
+        let wish = wish(self.cluster, given.as_ref(), is_in_use, remembered.in_use());
         keep_authority(stored, &wish, self.now).map_err(|source| self.authority_error(source))
     }
 

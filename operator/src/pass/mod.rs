@@ -86,6 +86,11 @@ pub(crate) trait Backend: Sync {
     /// The error for a Secret that has lost a CA, with the ways back. `id` is the value for `replaceLost`.
     fn lost(&self, secret: &str, source: &PkiError, id: &str) -> Self::Error;
 
+    /// The CAs that a deleted cluster with an external CA has left with this cluster's volumes.
+    fn retained_external_ca(&self) -> Option<SecretData> {
+        None
+    }
+
     /// Whether the cluster has volumes that went with a CA, as those of an earlier cluster do.
     fn has_volumes_of_a_ca(&self) -> bool;
 

@@ -102,12 +102,15 @@ impl Scenario {
         let world = World::of(point.server.fork(), point.brokers.fork());
         // Kubernetes goes on while the operator is down.
         run_pods(&world.server, &world.brokers, "iot");
-        let is_bootstrapped = world.cluster()["status"]["founded"] == true;
-        let before = issuers(&world);
+        let is_bootstrapped = has_raft_state(&world);
+        let cluster_id = || world.cluster()["status"]["clusterID"].take();
+        let (before, on_disk) = (issuers(&world), cluster_id());
         if recovery == Recovery::Recreate {
             recreate(&world);
         }
         self.converge(&world, world.server.client(), phase).await?;
+        // A real broker refuses another cluster ID once its data directory has Raft state.
+        ensure!(!is_bootstrapped || cluster_id() == on_disk, "the data belongs to {on_disk}");
         // Before the bootstrap no device depends on a CA, so it may be deleted with its cluster.
         if is_bootstrapped || recovery == Recovery::Restart {
             let trusted = entry(&world, "fleet-ca-bundle", "ca.crt")
@@ -135,9 +138,37 @@ impl Scenario {
         assert!(failures.is_empty(), "{}", failures.join("\n"));
     }
 
+    /// Supplies the Secret `plant` with one external CA.
+    fn give_ca(&self) {
+        let company = Company::new().0.secret_data();
+        let entries = [("tls.crt", "root.crt"), ("tls.key", "root.key"), ("ca.crt", "root.crt")];
+        let entries = entries.map(|(key, source)| (key.to_owned(), company[source].clone()));
+        self.world.give("plant", &entries.into());
+    }
+
+    /// A Ready cluster whose CAs come from the Secret `plant`.
+    async fn prepare_external(&self) {
+        self.set_authority(&json!({"secretName": "plant"}));
+        self.prepare("Stable").await;
+    }
+
+    /// Rotates from the operator's root to that of the Secret `plant`.
+    async fn rotate_to_external(&self) {
+        self.prepare("Stable").await;
+        self.set_authority(&json!({"secretName": "plant"}));
+        self.prepare("Trusting").await;
+        let next = ids(&self.world, "Next").remove(0);
+        self.set_authority(&json!({"secretName": "plant", "rotation": {"trustedRoot": next}}));
+        self.prepare("Retiring").await;
+    }
+
     fn set_authority(&self, authority: &Value) {
         self.world.set_spec("tls", json!({"authority": authority}));
     }
+}
+
+fn has_raft_state(world: &World) -> bool {
+    world.brokers.changes().iter().any(|change| change.starts_with("bootstrap"))
 }
 
 /// An entry of a Secret; empty if there is none.
@@ -191,12 +222,8 @@ async fn a_root_rotation_survives_a_crash_after_every_write() {
 #[tokio::test(start_paused = true)]
 async fn leaving_an_external_ca_survives_a_crash_after_every_write() {
     let scenario = Scenario::new(1);
-    let company = Company::new().0.secret_data();
-    let entries = [("tls.crt", "root.crt"), ("tls.key", "root.key"), ("ca.crt", "root.crt")];
-    let entries = entries.map(|(key, source)| (key.to_owned(), company[source].clone()));
-    scenario.world.give("plant", &entries.into());
-    scenario.set_authority(&json!({"secretName": "plant"}));
-    scenario.prepare("Stable").await;
+    scenario.give_ca();
+    scenario.prepare_external().await;
     scenario.set_authority(&json!({}));
     scenario.survives_every_crash("Trusting").await;
     assert!(scenario.world.secret("fleet-ca-in-force").is_null());
@@ -219,4 +246,89 @@ async fn a_change_of_the_retention_policy_survives_a_crash_after_every_write() {
     });
     world.delete(&world.cluster_path());
     assert!(world.secret("fleet-ca").is_null() && world.secret("fleet-enrolment-ca").is_null());
+}
+
+#[tokio::test(start_paused = true)]
+async fn neither_a_bootstrap_nor_a_restore_starts_before_the_claims_are_annotated() {
+    let scenario = Scenario::new(1);
+    let world = &scenario.world;
+    world.server.refuse(&format!("PATCH {CLAIMS}"));
+    for source in ["Backup", "New"] {
+        world.set_spec("foundedFrom", json!(source));
+        let running = world.start();
+        world.until("it has reconciled", |_| running.passes("cluster") > 5).await;
+        running.kill().await;
+        assert_eq!(World::reason(&world.cluster(), "MembersAligned"), "VolumesPending");
+    }
+    assert!(!has_raft_state(world));
+    world.server.allow_all();
+    scenario.prepare("Stable").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn four_external_intermediates_retain_the_enrolment_ca_and_a_retiring_root() {
+    let scenario = Scenario::new(1);
+    scenario.world.give("plant", &Company::new().0.secret_data());
+    scenario.rotate_to_external().await;
+    let cas = || (ids(&scenario.world, "Current"), ids(&scenario.world, "Retiring"));
+    let before = cas();
+    recreate(&scenario.world);
+    scenario.prepare("Retiring").await;
+    assert_eq!(cas(), before);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cluster_that_is_recreated_without_its_external_ca_rotates_away_from_it() {
+    let scenario = Scenario::new(1);
+    scenario.give_ca();
+    scenario.prepare_external().await;
+    let before = ids(&scenario.world, "Current");
+    scenario.set_authority(&json!({}));
+    recreate(&scenario.world);
+    scenario.prepare("Trusting").await;
+    assert_eq!(ids(&scenario.world, "Current"), before);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_recreated_cluster_can_return_to_the_root_that_its_predecessor_left() {
+    let scenario = Scenario::new(1);
+    scenario.give_ca();
+    scenario.rotate_to_external().await;
+    let root = entry(&scenario.world, "fleet-ca", "root.key");
+    recreate(&scenario.world);
+    scenario.prepare("Retiring").await;
+    scenario.set_authority(&json!({}));
+    scenario.prepare("Trusting").await;
+    assert_eq!(entry(&scenario.world, "fleet-ca", "next.root.key"), root);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retained_enrolment_ca_outlives_the_external_ca_while_enrolment_is_off() {
+    let scenario = Scenario::new(1);
+    scenario.give_ca();
+    scenario.prepare_external().await;
+    let world = &scenario.world;
+    let before = entry(world, "fleet-enrolment-ca", "tls.crt");
+    world.set_spec("enrolment", Value::Null);
+    recreate(world);
+    scenario.prepare("Stable").await;
+    scenario.set_authority(&json!({}));
+    scenario.prepare("Trusting").await;
+    assert!(world.secret("fleet-ca-in-force").is_null());
+    assert_eq!(entry(world, "fleet-enrolment-ca", "tls.crt"), before);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_empty_volume_that_changes_clusters_requires_none_of_its_old_cas() {
+    let scenario = Scenario::new(3);
+    let (world, path) = (&scenario.world, format!("{CLAIMS}/data-fleet-1"));
+    world.set_spec("enrolment", Value::Null);
+    scenario.prepare("Stable").await;
+    world.server.put(&path, |claim| {
+        claim["metadata"]["annotations"] = json!({"mqtt.dunlin.io/cluster-id": "01AAA",
+            "mqtt.dunlin.io/had-enrolment-ca": "true"});
+    });
+    scenario.prepare("Stable").await;
+    world.set_spec("enrolment", json!({}));
+    scenario.prepare("Stable").await;
 }

@@ -252,30 +252,6 @@ async fn the_intermediates_below_a_brought_ca_stay_with_the_volumes() {
 }
 
 #[tokio::test]
-async fn four_brought_intermediates_do_not_stay_with_volumes_that_name_an_earlier_root() {
-    let ((world, running), company) = (ready().await, company());
-    let owners = |world: &World, name: &str| {
-        world.secret(name)["metadata"]["ownerReferences"].as_array().map(Vec::len)
-    };
-    world.until("the volumes own the first CA", |world| owners(world, "fleet-ca") == Some(4)).await;
-    world.server.put(&format!("{SECRETS}/plant"), |given| {
-        (given["apiVersion"], given["kind"]) = (json!("v1"), json!("Secret"));
-        given["metadata"]["labels"] = json!({"mqtt.dunlin.io/watch": "true"});
-        for (name, content) in &company {
-            given["data"][name.as_str()] = json!(STANDARD.encode(content));
-        }
-    });
-    set_authority(&world, json!({"secretName": "plant"}));
-    until_phase(&world, "Trusting", &[0, 1, 2]).await;
-    let next = ids(&world, "Next").remove(0);
-    set_authority(&world, json!({"secretName": "plant", "rotation": {"trustedRoot": next}}));
-    until_phase(&world, "Retiring", &[0, 1, 2]).await;
-    let is_free = |world: &World| owners(world, "fleet-ca-in-force") == Some(1);
-    world.until("only the cluster owns what is in force", is_free).await;
-    running.stop().await;
-}
-
-#[tokio::test]
 async fn a_restore_below_the_same_brought_ca_takes_the_archived_intermediates() {
     let company = company();
     let source = below(&company);

@@ -6,6 +6,8 @@
 //! 1. [`NEXT_AUTHORITY_ANNOTATION`] permits the adoption of the Secret, without requiring it.
 //! 2. The Secret gets an owner reference to the claim, and so survives the cluster.
 //! 3. [`AUTHORITY_ANNOTATION`] and [`ENROLMENT_CA_ANNOTATION`] require the Secrets.
+//!
+//! Only then is the cluster bootstrapped. Until that, its brokers accept another cluster ID.
 
 use std::collections::BTreeMap;
 
@@ -14,14 +16,15 @@ use operator_api::cluster::WhenDeleted;
 
 use super::ValidatedCluster;
 use super::volumes::{
-    AUTHORITY_ANNOTATION, CLUSTER_ID_ANNOTATION, Claim, ENROLMENT_CA_ANNOTATION,
+    AUTHORITY_ANNOTATION, CLUSTER_ID_ANNOTATION, Claim, ENROLMENT_CA_ANNOTATION, Known,
     NEXT_AUTHORITY_ANNOTATION,
 };
+use crate::membership::{Step, WaitReason};
 
 /// The observed state of a cluster's CA Secrets.
 #[derive(Clone, Copy, Debug)]
 pub struct CaSecrets<'a> {
-    /// The root's fingerprint; `None` if the user supplies the intermediates, which no claim retains.
+    /// The root's fingerprint; `None` if its certificate can't be parsed.
     pub root: Option<&'a str>,
     /// The owner references of the CA Secret.
     pub owners: &'a [OwnerReference],
@@ -55,6 +58,12 @@ pub fn annotations_due<'a>(
     let mut due = BTreeMap::new();
     if claim.cluster_id.as_ref() != Some(&cluster.cluster_id) {
         due.insert(CLUSTER_ID_ANNOTATION, Some(cluster.cluster_id.as_str()));
+        // The volume was empty and has changed clusters, so it requires none of the old CAs.
+        if claim.cluster_id.is_some() {
+            let stale = [AUTHORITY_ANNOTATION, NEXT_AUTHORITY_ANNOTATION, ENROLMENT_CA_ANNOTATION];
+            due.extend(stale.map(|annotation| (annotation, None)));
+            return due;
+        }
     }
     if let Some(root) = secrets.root {
         let is_owner = secrets.owners.iter().any(|owner| owner.uid == claim.uid);
@@ -76,4 +85,31 @@ pub fn annotations_due<'a>(
         due.insert(ENROLMENT_CA_ANNOTATION, Some("true"));
     }
     due
+}
+
+/// Delays a bootstrap or a restore until the cluster's own claims have taken all three steps.
+/// Otherwise a successor could find Raft state without its cluster ID or its CAs.
+#[must_use]
+pub fn gate_bootstrap(
+    step: Step,
+    cluster: &ValidatedCluster,
+    known: &Known<'_>,
+    claims: &[Claim],
+) -> Step {
+    if !matches!(
+        step,
+        Step::Bootstrap { .. } | Step::Wait { reason: WaitReason::BackupAwaited, .. }
+    ) {
+        return step;
+    }
+    let is_annotated = |claim: &Claim| {
+        claim.cluster_id.as_ref() == Some(&cluster.cluster_id)
+            && claim.authority.is_some()
+            && (claim.enrolment_ca.is_some() || cluster.own_enrolment_ca().is_none())
+    };
+    let mut own = claims.iter().filter(|claim| !claim.is_terminating && known.is_own(claim));
+    own.find(|claim| !is_annotated(claim)).map_or(step, |claim| Step::Wait {
+        reason: WaitReason::VolumesPending,
+        message: format!("{} is not yet annotated with the cluster ID and the CAs", claim.name),
+    })
 }

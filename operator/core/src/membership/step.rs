@@ -141,6 +141,8 @@ pub enum WaitReason {
     NoSuccessor,
     /// The cluster is to be founded from a backup.
     BackupAwaited,
+    /// The bootstrap waits until the PersistentVolumeClaims retain the cluster ID and the CAs.
+    VolumesPending,
 }
 
 impl WaitReason {
@@ -157,6 +159,7 @@ impl WaitReason {
             Self::Draining => "Draining",
             Self::NoSuccessor => "NoSuccessor",
             Self::BackupAwaited => "BackupAwaited",
+            Self::VolumesPending => "VolumesPending",
         }
     }
 }

@@ -60,7 +60,7 @@ pub(super) fn begin<'a>(
 
 impl ApiServer<'_> {
     fn cached(&self, name: &str) -> Option<Arc<Secret>> {
-        self.scope.caches.own_secrets.get(&ObjectRef::new(name).within(&self.key.namespace))
+        kept_authority::cached(self.scope, self.key, name)
     }
 }
 
@@ -125,7 +125,7 @@ impl Backend for ApiServer<'_> {
         // The enrolment CA needs its new owner first, or it would be garbage-collected with the
         // cluster. A later reconcile observes that owner, and deletes this Secret.
         let enrolment = self.cluster.names.enrolment_ca_secret();
-        if kept_authority::owns_enrolment_ca(self.scope, self.cluster, &secret)
+        if kept_authority::owns_enrolment_ca(self.scope, self.key, self.cluster, &secret)
             && let Some(data) = self.read(&enrolment, Age::Fresh).await?
         {
             return self.write(&enrolment, Content::EnrolmentCa(&data)).await;
@@ -178,6 +178,12 @@ impl Backend for ApiServer<'_> {
         let confirm =
             format!("kubectl -n {namespace} patch mqttcluster {cluster} --type=merge -p '{patch}'");
         Error::CaLost { secret: secret.into(), problem: loss_told(source, &put_back, &confirm) }
+    }
+
+    fn retained_external_ca(&self) -> Option<SecretData> {
+        kept_authority::retained_external(self.scope, self.key, self.cluster)
+            .as_deref()
+            .map(data_of)
     }
 
     fn has_volumes_of_a_ca(&self) -> bool {

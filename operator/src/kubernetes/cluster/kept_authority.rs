@@ -3,13 +3,16 @@
 //! Where volumes are retained, they own the authority's Secret too, and it goes with the last of them. That Secret owns the one
 //! of the enrolment CA. [`operator_core::cluster::retention`] decides the order of the writes.
 
+use std::sync::Arc;
+
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::ResourceExt as _;
 use kube::api::{Patch, PatchParams};
+use kube::runtime::reflector::ObjectRef;
 use operator_core::cluster::ValidatedCluster;
 use operator_core::cluster::retention::ca_owners;
-use operator_core::cluster::volumes::is_authority_of;
+use operator_core::cluster::volumes::{Claim, is_authority_of};
 use operator_pki::{Authority, is_authority_entry};
 use serde_json::{Value, json};
 
@@ -39,14 +42,47 @@ pub(super) fn is_left(
         let keeper = keeper_of(scope, cluster, None);
         return keeper.is_some_and(|keeper| owners.iter().any(|owner| owner.uid == keeper.uid));
     }
-    // A volume says which authority went with it. Nothing else controls that but the earlier cluster, until Kubernetes has
-    // noticed that it is gone.
+    if name != authority_secret(cluster) {
+        return false;
+    }
+    if is_named_by(&volumes::claims(scope, key), secret) {
+        return true;
+    }
+    // After a rotation to or from an external CA, the claims own both CA Secrets but name one root.
+    let claims = volumes::claims_of(scope, key, &cluster.cluster_id);
+    let both = [cluster.names.ca_secret(), cluster.names.ca_in_force_secret()];
+    let mut other = both.iter().filter(|it| **it != name).filter_map(|it| cached(scope, key, it));
+    controllers.all(|owner| owner.kind == "MqttCluster")
+        && owners.iter().any(|owner| claims.iter().any(|claim| claim.uid == owner.uid))
+        && other.any(|other| is_named_by(&claims, &other))
+}
+
+/// Whether a claim names the root in this Secret. Only an MqttCluster may control it: the deleted
+/// one does until the garbage collector removes its owner reference.
+fn is_named_by(claims: &[Claim], secret: &Secret) -> bool {
+    let mut controllers = secret.owner_references().iter().filter(|it| it.controller == Some(true));
     let root = secret.data.as_ref().and_then(|data| data.get("root.crt"));
-    name == authority_secret(cluster)
-        && controllers.all(|owner| owner.kind == "MqttCluster")
+    controllers.all(|owner| owner.kind == "MqttCluster")
         && root
             .and_then(|root| volumes::fingerprint(&root.0))
-            .is_some_and(|root| is_authority_of(&volumes::claims(scope, key), &root))
+            .is_some_and(|root| is_authority_of(claims, &root))
+}
+
+/// A Secret of the operator from the cache, whoever controls it.
+pub(super) fn cached(scope: &Scope, key: &ClusterKey, name: &str) -> Option<Arc<Secret>> {
+    scope.caches.own_secrets.get(&ObjectRef::new(name).within(&key.namespace))
+}
+
+/// The predecessor's Secret for an external CA, while its root is still in use.
+pub(super) fn retained_external(
+    scope: &Scope,
+    key: &ClusterKey,
+    cluster: &ValidatedCluster,
+) -> Option<Arc<Secret>> {
+    cached(scope, key, &cluster.names.ca_in_force_secret()).filter(|secret| {
+        ensure_controlled_by(&**secret, &cluster.uid).is_err()
+            && is_named_by(&volumes::claims_of(scope, key, &cluster.cluster_id), secret)
+    })
 }
 
 /// The volumes that an authority stays with. Its root is named on them first.
@@ -56,11 +92,6 @@ pub(super) async fn volumes_of(
     cluster: &ValidatedCluster,
     authority: &Authority,
 ) -> Result<Vec<OwnerReference>, Error> {
-    // Intermediates that were brought along go with the cluster: no volume names their root, so the next cluster could not
-    // take the Secret up.
-    if cluster.authority_secret.is_some() && authority.has_foreign_intermediates() {
-        return Ok(Vec::new());
-    }
     let owners = ca_owners(cluster, &volumes::claims(scope, key));
     volumes::announce_root(scope, cluster, &owners, authority).await?;
     Ok(owners)
@@ -69,11 +100,13 @@ pub(super) async fn volumes_of(
 /// Whether the cache shows this Secret as an owner of the enrolment CA's.
 pub(super) fn owns_enrolment_ca(
     scope: &Scope,
+    key: &ClusterKey,
     cluster: &ValidatedCluster,
     secret: &Secret,
 ) -> bool {
     let is_it = |owner: &OwnerReference| secret.metadata.uid.as_ref() == Some(&owner.uid);
-    cluster_secret(scope, cluster, &cluster.names.enrolment_ca_secret())
+    // While enrolment is off, a recreated cluster does not adopt that Secret.
+    cached(scope, key, &cluster.names.enrolment_ca_secret())
         .is_some_and(|enrolment| enrolment.owner_references().iter().any(is_it))
 }
 

@@ -6,6 +6,7 @@ use operator_api::MqttClusterStatus;
 use operator_core::capacity::queues_fit_in;
 use operator_core::cluster::ValidatedCluster;
 use operator_core::cluster::passing::Course;
+use operator_core::cluster::retention::gate_bootstrap;
 use operator_core::cluster::status::{self, PolicyState, StatusInput, kubernetes_endpoints};
 use operator_core::cluster::volumes::{Obstacles, larger_than_wanted};
 use operator_core::condition::{Finding, set_conditions};
@@ -52,7 +53,10 @@ impl Plan {
         };
         let asked: Vec<_> = brokers.iter().map(|broker| broker.for_membership(now)).collect();
         let obstacles = volumes::obstacles(scope, key, cluster, &brokers);
-        let mut membership = membership::next_step(&desired, &asked);
+        let (known, claims) =
+            (volumes::known(scope, cluster, &brokers), volumes::claims(scope, key));
+        let step = membership::next_step(&desired, &asked);
+        let mut membership = gate_bootstrap(step, cluster, &known, &claims);
         let policy = scope.rights.policy_state(key);
         let template = wanted_template(scope, cluster).filter(|_| is_applied);
         let wanted = Wanted {
@@ -84,7 +88,7 @@ impl Plan {
             membership = obstacles.explain_membership(membership);
             rollout.step = obstacles.explain_rollout(rollout.step);
         }
-        let larger_volumes = larger_than_wanted(&volumes::claims(scope, key), &cluster.storage);
+        let larger_volumes = larger_than_wanted(&claims, &cluster.storage);
         let queues_fit = brokers.iter().find_map(|broker| {
             let pod =
                 scope.caches.pods.get(&ObjectRef::new(&broker.name).within(&key.namespace))?;

@@ -82,18 +82,14 @@ pub(super) async fn bring_up_to_date(
     outcome: &mut Outcome,
 ) {
     let known = known(scope, cluster, brokers);
-    // Intermediates that were brought along are their owner's to keep.
-    let root = match cluster.authority_secret {
-        Some(_) if authority.has_foreign_intermediates() => None,
-        _ => fingerprint(authority.root_pem().as_bytes()),
-    };
+    let root = fingerprint(authority.root_pem().as_bytes());
     let secret = cluster_secret(scope, cluster, &authority_secret(cluster));
     let secret = secret.as_deref();
     let secrets = CaSecrets {
         root: root.as_deref(),
         owners: secret.map(kube::ResourceExt::owner_references).unwrap_or_default(),
         owns_enrolment_ca: secret
-            .is_some_and(|secret| kept_authority::owns_enrolment_ca(scope, cluster, secret)),
+            .is_some_and(|secret| kept_authority::owns_enrolment_ca(scope, key, cluster, secret)),
     };
     for claim in claims(scope, key) {
         if claim.is_terminating {
