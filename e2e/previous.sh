@@ -19,7 +19,7 @@ if [ ! -d "$programs" ]; then
 	# With today's profiles, and with the features of the tests (--examples), most libraries are those that `make test` has built.
 	profiles=$(mktemp)
 	trap 'rm -f "$profiles"' EXIT
-	sed -n '/^\[profile\.dev\.package/,/^$/p' Cargo.toml >"$profiles"
-	CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false build_commit "$commit" debug "$programs" --config "$profiles" --examples --bin mqtt-broker --bin mqtt-operator
+	sed -n '/^\[profile\.dev\]/,/^$/p' Cargo.toml >"$profiles"
+	CARGO_INCREMENTAL=0 build_commit "$commit" debug "$programs" --config "$profiles" --examples --bin mqtt-broker --bin mqtt-operator
 fi
 echo "$programs/mqtt-broker"
