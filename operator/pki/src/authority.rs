@@ -177,6 +177,12 @@ impl Authority {
         layout::write(self)
     }
 
+    /// The inverse of [`Self::secret_data`]; `None` unless the certificates and keys fit together.
+    #[must_use]
+    pub fn from_secret_data(data: &SecretData) -> Option<Self> {
+        read(data).ok()
+    }
+
     /// When the first of the CAs that issue, or of those above them, ends.
     #[must_use]
     pub fn not_after(&self) -> Timestamp {

@@ -63,8 +63,9 @@ async fn on_a_real_api_server_a_foreign_volume_is_named_when_scaling_up_and_left
     let claim = json!(world.claims().get("data-fleet-1").await.expect("the claim"));
     assert_eq!(claim["metadata"]["annotations"][CLUSTER_ID], EARLIER);
     let command = format!("kubectl -n {} delete pvc data-fleet-1 --wait=false", world.namespace);
-    assert!(Conditions::message(&cluster, "Ready").contains(&command), "{cluster:#}");
-    assert!(!cluster.to_string().contains("set spec.version"), "{cluster:#}");
+    let conditions = test_servers::summary(&cluster);
+    assert!(Conditions::message(&cluster, "Ready").contains(&command), "{conditions}");
+    assert!(!cluster.to_string().contains("set spec.version"), "{conditions}");
 }
 
 #[tokio::test]

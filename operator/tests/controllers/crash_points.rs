@@ -179,7 +179,9 @@ fn entry(world: &World, secret: &str, key: &str) -> String {
 
 /// The certificates of the root and of the enrolment CA.
 fn issuers(world: &World) -> [String; 2] {
-    [entry(world, "fleet-ca", "root.crt"), entry(world, "fleet-enrolment-ca", "tls.crt")]
+    let is_external = !world.secret("fleet-ca-in-force").is_null();
+    let secret = if is_external { "fleet-ca-in-force" } else { "fleet-ca" };
+    [entry(world, secret, "root.crt"), entry(world, "fleet-enrolment-ca", "tls.crt")]
 }
 
 /// Deletes the cluster, which collects its garbage, and applies its spec again.
@@ -210,7 +212,7 @@ async fn scaling_up_survives_a_crash_after_every_write() {
 
 #[tokio::test(start_paused = true)]
 async fn a_root_rotation_survives_a_crash_after_every_write() {
-    let scenario = Scenario::new(1);
+    let scenario = Scenario::new(3);
     scenario.prepare("Stable").await;
     scenario.set_authority(&json!({"rotation": {"root": 1}}));
     scenario.survives_every_crash("Retiring").await;
@@ -287,6 +289,29 @@ async fn a_cluster_that_is_recreated_without_its_external_ca_rotates_away_from_i
     recreate(&scenario.world);
     scenario.prepare("Trusting").await;
     assert_eq!(ids(&scenario.world, "Current"), before);
+    assert!(scenario.world.secret("fleet-ca-in-force").is_null(), "no unused keys stay");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_recreated_cluster_refuses_a_foreign_ca_that_copies_the_owner_references() {
+    let scenario = Scenario::new(1);
+    let world = &scenario.world;
+    scenario.give_ca();
+    scenario.prepare_external().await;
+    scenario.set_authority(&json!({}));
+    recreate(world);
+    let retained = world.secret("fleet-ca-in-force");
+    world.give("fleet-ca", &Company::new().0.secret_data());
+    world.server.put("/api/v1/namespaces/iot/secrets/fleet-ca", |secret| {
+        for field in ["labels", "ownerReferences"] {
+            secret["metadata"][field] = retained["metadata"][field].clone();
+        }
+    });
+    let foreign = world.secret("fleet-ca");
+    let outcome = scenario.converge(world, world.server.client(), "Trusting").await;
+    let conditions = format!("{:#}", outcome.expect_err("the foreign CA was adopted"));
+    assert!(conditions.contains("Secret iot/fleet-ca"), "{conditions}");
+    assert_eq!((world.secret("fleet-ca"), world.secret("fleet-ca-in-force")), (foreign, retained));
 }
 
 #[tokio::test(start_paused = true)]

@@ -19,8 +19,9 @@ pub const CLUSTER_ID_ANNOTATION: &str = "mqtt.dunlin.io/cluster-id";
 /// The annotation of a claim with the fingerprint of the cluster's own root certificate. Only a Secret that holds
 /// this certificate is taken up as the authority of an earlier cluster.
 pub const AUTHORITY_ANNOTATION: &str = "mqtt.dunlin.io/authority";
-/// The same of a root that a later cluster may adopt, but does not wait for. It is written before the Secret gets that
-/// root or this owner, so a claim names the Secret's root wherever the operator stops: see [`super::retention`].
+/// The annotation with the fingerprint of a root that a later cluster may adopt, but does not wait for. It is written
+/// before the Secret gets that root or this owner, so a claim names the Secret's root wherever the operator stops:
+/// see [`super::retention`].
 pub const NEXT_AUTHORITY_ANNOTATION: &str = "mqtt.dunlin.io/next-authority";
 /// The annotation of a claim whose cluster has had an enrolment CA of the operator. A later cluster waits for that CA.
 pub const ENROLMENT_CA_ANNOTATION: &str = "mqtt.dunlin.io/had-enrolment-ca";

@@ -121,16 +121,26 @@ impl Backend for ApiServer<'_> {
     }
 
     async fn remove(&self, name: &str) -> Result<(), Error> {
-        let Some(secret) = cluster_secret(self.scope, self.cluster, name) else { return Ok(()) };
+        let Self { scope, key, cluster, .. } = *self;
+        // A predecessor's Secret is obsolete once this cluster has stored its CAs.
+        let inherited = || {
+            let retained = kept_authority::retained_external(scope, key, cluster)?;
+            let own = cluster_secret(scope, cluster, &cluster.names.ca_secret())?;
+            let is_it = retained.metadata.name.as_deref() == Some(name);
+            (is_it && kept_authority::trusts_root_of(&own, &retained)).then_some(retained)
+        };
+        let Some(secret) = cluster_secret(scope, cluster, name).or_else(inherited) else {
+            return Ok(());
+        };
         // The enrolment CA needs its new owner first, or it would be garbage-collected with the
         // cluster. A later reconcile observes that owner, and deletes this Secret.
-        let enrolment = self.cluster.names.enrolment_ca_secret();
-        if kept_authority::owns_enrolment_ca(self.scope, self.key, self.cluster, &secret)
+        let enrolment = cluster.names.enrolment_ca_secret();
+        if kept_authority::owns_enrolment_ca(scope, key, cluster, &secret)
             && let Some(data) = self.read(&enrolment, Age::Fresh).await?
         {
             return self.write(&enrolment, Content::EnrolmentCa(&data)).await;
         }
-        delete(self.scope, &*secret).await
+        delete(scope, &*secret).await
     }
 
     async fn write_status(&self, status: &MqttClusterStatus) -> Result<(), Error> {

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use super::super::apply::{apply, ensure_controlled_by};
 use super::super::error::{Error, kubernetes};
 use super::super::scope::{ClusterKey, Scope};
-use super::{cluster_secret, volumes};
+use super::{cluster_secret, data_of, volumes};
 use crate::pass::authority_secret;
 
 /// Whether an earlier cluster has left this Secret for the next one.
@@ -53,8 +53,15 @@ pub(super) fn is_left(
     let both = [cluster.names.ca_secret(), cluster.names.ca_in_force_secret()];
     let mut other = both.iter().filter(|it| **it != name).filter_map(|it| cached(scope, key, it));
     controllers.all(|owner| owner.kind == "MqttCluster")
-        && owners.iter().any(|owner| claims.iter().any(|claim| claim.uid == owner.uid))
-        && other.any(|other| is_named_by(&claims, &other))
+        && other.any(|other| is_named_by(&claims, &other) && trusts_root_of(&other, secret))
+}
+
+/// Whether the CA bundle of `trusted` has the root of `other`. Unlike an owner reference, that
+/// can't be forged by someone who may only create Secrets.
+pub(super) fn trusts_root_of(trusted: &Secret, other: &Secret) -> bool {
+    let read = |secret| Authority::from_secret_data(&data_of(secret));
+    let both = read(trusted).zip(read(other));
+    both.is_some_and(|(trusted, other)| trusted.root_bundle_pem().contains(other.root_pem()))
 }
 
 /// Whether a claim names the root in this Secret. Only an MqttCluster may control it: the deleted
