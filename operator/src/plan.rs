@@ -7,7 +7,8 @@ use anyhow::{Context, Result, bail};
 use broker_backup::STATE_BYTES_MAX;
 use clap::ValueEnum;
 use operator_api::admit::Admission;
-use operator_api::{MqttCluster, measure};
+use operator_api::latest::MqttCluster;
+use operator_api::measure;
 use operator_core::capacity::{self, Bytes, Figures, Fleet, Plan, Source};
 use serde_json::{Value, json};
 

@@ -11,8 +11,10 @@ pub mod cluster;
 mod crds;
 pub mod integration;
 pub mod kinds;
+pub mod latest;
 pub mod measure;
 mod reference;
+mod released;
 pub mod remote;
 mod schema;
 #[cfg(test)]

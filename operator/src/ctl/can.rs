@@ -5,7 +5,8 @@ use broker_admin_api::{AccessAction, AccessDecision, AccessRequest, OutsideIdent
 use broker_policy::{Because, Explanation};
 use futures::future::join_all;
 use operator_api::acl::AclRule;
-use operator_api::{MqttAcl, MqttCluster, MqttUser};
+use operator_api::latest::MqttCluster;
+use operator_api::{MqttAcl, MqttUser};
 use operator_core::cluster::status::short_revision;
 use operator_core::policy::{acl_of_role, rule_of_entry};
 use serde::Serialize;

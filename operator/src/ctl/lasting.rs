@@ -15,7 +15,7 @@ use futures::future::join_all;
 use http::{Method, Request, Response, StatusCode};
 use jiff::Timestamp;
 use kube::ResourceExt as _;
-use operator_api::MqttCluster;
+use operator_api::latest::MqttCluster;
 use operator_pki::SecretData;
 use parking_lot::Mutex;
 

@@ -6,8 +6,9 @@ use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use broker_admin_api::BrokerState;
 use kube::ResourceExt as _;
 use mqtt_client::{Connection, Options, ProtocolVersion, ReasonCode};
-use operator_api::cluster::{AuthenticationMethod, ClientCertificates, Listener, Protocol};
-use operator_api::{MqttCluster, MqttUser};
+use operator_api::MqttUser;
+use operator_api::cluster::{AuthenticationMethod, ClientCertificates, Protocol};
+use operator_api::latest::{Listener, MqttCluster};
 use tokio_rustls::TlsConnector;
 
 use super::args::LoginArgs;
@@ -170,8 +171,11 @@ mod tests {
 
     #[test]
     fn an_encrypted_listener_is_preferred_and_websocket_is_passed_over() {
-        let all = [Protocol::Wss, Protocol::Mqtt, Protocol::Mqtts]
-            .map(|protocol| Listener { protocol, ..Listener::tls() });
+        let all = [Protocol::Wss, Protocol::Mqtt, Protocol::Mqtts].map(|protocol| {
+            let mut listener = Listener::tls();
+            listener.protocol = protocol;
+            listener
+        });
         assert_eq!(listener(&all, false).unwrap().protocol, Protocol::Mqtts);
         assert_eq!(listener(&all[..2], false).unwrap().protocol, Protocol::Mqtt);
         assert!(listener(&all[..2], true).is_err());

@@ -6,7 +6,8 @@ use anyhow::{Context as _, Result, bail, ensure};
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::core::ApiResource;
 use kube::{Config, ResourceExt as _};
-use operator_api::{MqttCluster, MqttUser};
+use operator_api::MqttUser;
+use operator_api::latest::MqttCluster;
 use serde_json::Value;
 
 use super::Program;

@@ -3,7 +3,8 @@
 use anyhow::{Context as _, Result, bail, ensure};
 use broker_admin_api::{AccessRequest, LoginDiagnosis};
 use jiff::Timestamp;
-use operator_api::{MqttCluster, MqttUser, kinds};
+use operator_api::latest::MqttCluster;
+use operator_api::{MqttUser, kinds};
 use operator_core::diagnosis::{Dependent, Evidence, Why};
 use serde_json::json;
 

@@ -3,7 +3,7 @@
 use kube::Resource;
 use kube::core::Status;
 use kube::runtime::watcher;
-use operator_api::MqttCluster;
+use operator_api::latest::MqttCluster;
 use operator_pki::PkiError;
 
 use crate::error_chain::chain;

@@ -3,7 +3,7 @@
 use k8s_openapi::api::core::v1::{ObjectReference, Secret};
 use kube::Resource;
 use kube::runtime::events::{Event, EventType};
-use operator_api::MqttCluster;
+use operator_api::latest::MqttCluster;
 use operator_core::cluster::ValidatedCluster;
 use operator_core::news::News;
 use operator_pki::IssueReason;

@@ -17,7 +17,8 @@ use k8s_openapi::api::rbac::v1::{Role, RoleBinding};
 use kube::runtime::events::{Recorder, Reporter};
 use kube::runtime::reflector::Store;
 use kube::{Api, Client, Resource, ResourceExt};
-use operator_api::{MqttAcl, MqttCluster, MqttUser};
+use operator_api::latest::MqttCluster;
+use operator_api::{MqttAcl, MqttUser};
 use operator_core::cluster::names::MANAGER;
 use parking_lot::Mutex;
 

@@ -3,7 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use kube::ResourceExt as _;
-use operator_api::{MqttBackup, MqttCluster, MqttUser};
+use operator_api::latest::MqttCluster;
+use operator_api::{MqttBackup, MqttUser};
 use operator_core::backup::{Failure, Handover, Reason};
 use operator_core::user::SecretData;
 

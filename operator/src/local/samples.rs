@@ -1,7 +1,7 @@
 //! The clusters of the local platform, for the operator's metrics. IO: reads the state folder.
 
 use kube::ResourceExt as _;
-use operator_api::MqttCluster;
+use operator_api::latest::MqttCluster;
 use operator_core::cluster::ClusterNames;
 use operator_pki::Authority;
 

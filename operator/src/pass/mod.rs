@@ -33,7 +33,8 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use jiff::Timestamp;
-use operator_api::{MqttCluster, MqttClusterStatus};
+use operator_api::MqttClusterStatus;
+use operator_api::latest::MqttCluster;
 use operator_core::backup::Handover;
 use operator_core::cluster::ValidatedCluster;
 use operator_core::expiry::Warning;

@@ -1,7 +1,8 @@
 //! Issuers on a real API server that has no cert-manager.
 
 use k8s_openapi::api::core::v1::Secret;
-use operator_api::{MqttCluster, MqttUser};
+use operator_api::MqttUser;
+use operator_api::latest::MqttCluster;
 use serde_json::{Value, json};
 
 use super::api_server::{World, clients};

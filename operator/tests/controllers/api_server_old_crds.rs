@@ -1,7 +1,7 @@
 //! A status with fields that the installed CRD lacks, on a real API server.
 
 use operator::kubernetes::StatusWriter;
-use operator_api::MqttCluster;
+use operator_api::latest::MqttCluster;
 use serde_json::{Value, json};
 
 use super::api_server::{World, clients};

@@ -1,7 +1,8 @@
 //! Sinks, rules, bridges and streams on a real API server, with the rights that the chart grants.
 
 use k8s_openapi::api::core::v1::{Pod, Secret, Service};
-use operator_api::{MqttBridge, MqttCluster, MqttRule, MqttSink, MqttStream};
+use operator_api::latest::MqttCluster;
+use operator_api::{MqttBridge, MqttRule, MqttSink, MqttStream};
 use serde_json::{Value, json};
 
 use super::api_server::{World, clients};

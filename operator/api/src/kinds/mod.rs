@@ -20,7 +20,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::admit::Admission;
-use crate::{MqttAcl, MqttBackup, MqttCluster, MqttUser, crd};
+use crate::latest::MqttCluster;
+use crate::{MqttAcl, MqttBackup, MqttUser, crd};
 
 /// An array with the value of an expression for each declared kind, which has one line here.
 ///

@@ -5,7 +5,8 @@
 
 use jiff::Timestamp;
 use operator_api::cluster::{BackupSource, FoundedFrom};
-use operator_api::{MqttBackup, MqttCluster, MqttClusterStatus};
+use operator_api::latest::MqttCluster;
+use operator_api::{MqttBackup, MqttClusterStatus};
 
 use super::{Failure, Handover, Reason, Series};
 use crate::cluster::refused::refuse;

@@ -1,7 +1,7 @@
 //! A plan as an `MqttCluster`. Pure.
 
 use broker_config::{ListenerLimits, Mqtt, Sessions};
-use operator_api::cluster::Listener;
+use operator_api::latest::Listener;
 use operator_api::{GROUP, VERSION};
 use serde_json::{Value, json};
 

@@ -1,7 +1,7 @@
 //! Tests of plans, with round figures that can be followed by hand.
 
-use operator_api::MqttCluster;
 use operator_api::admit::Admission;
+use operator_api::latest::MqttCluster;
 use proptest::prelude::*;
 use proptest::sample::select;
 use serde_json::{Value, json};

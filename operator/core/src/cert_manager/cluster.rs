@@ -3,7 +3,8 @@
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use operator_api::cluster::ServerCertificate;
-use operator_api::{IssuerRef, KeyAlgorithm, MqttCluster};
+use operator_api::latest::MqttCluster;
+use operator_api::{IssuerRef, KeyAlgorithm};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 

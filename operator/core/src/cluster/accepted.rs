@@ -2,8 +2,7 @@
 //! acted upon, the cluster goes on by it, also after the operator was restarted. Pure.
 
 use k8s_openapi::api::core::v1::ConfigMap;
-use operator_api::MqttCluster;
-use operator_api::cluster::MqttClusterSpec;
+use operator_api::latest::{MqttCluster, MqttClusterSpec};
 use serde::{Deserialize, Serialize};
 
 use super::build::ACCEPTED;

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use broker_config::{self as config, Secret};
 use operator_api::cluster::{AuthenticationMethod, authentication as api};
+use operator_api::latest;
 use operator_api::remote::{RemoteTls, TlsMode};
 use operator_api::{SecretName, measure};
 
@@ -67,7 +68,7 @@ pub(super) fn sources(
     cluster.authentication.iter().map(|spec| source(spec, files)).collect()
 }
 
-fn source(spec: &api::IdentitySource, files: &mut SecretFiles) -> config::RawSource {
+fn source(spec: &latest::IdentitySource, files: &mut SecretFiles) -> config::RawSource {
     files.field = format!("authentication {:?}", spec.name);
     config::RawSource {
         name: spec.name.clone(),
@@ -91,7 +92,7 @@ fn source(spec: &api::IdentitySource, files: &mut SecretFiles) -> config::RawSou
     }
 }
 
-fn groups(spec: &api::IdentitySource) -> impl Iterator<Item = &String> {
+fn groups(spec: &latest::IdentitySource) -> impl Iterator<Item = &String> {
     spec.groups.iter().chain(spec.certificates.iter().flat_map(|spec| &spec.groups))
 }
 
@@ -281,7 +282,7 @@ fn ldap(spec: &api::LdapSource, files: &mut SecretFiles) -> config::LdapSource {
 }
 
 fn certificates(
-    spec: &api::CertificateSource,
+    spec: &latest::CertificateSource,
     files: &mut SecretFiles,
 ) -> config::CertificateSource {
     let lists = spec.crl_secret_ref.as_ref();

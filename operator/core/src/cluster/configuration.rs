@@ -9,6 +9,7 @@ use broker_config::{
     RawDiscovery, RawDnsPeers, RawKubernetesPeers, RawListener, RawPeers, RawTls,
 };
 use operator_api::cluster as api;
+use operator_api::latest;
 use sha2::{Digest, Sha256};
 
 use super::build::TOKEN_FOLDER;
@@ -199,7 +200,7 @@ fn durability(durability: api::Durability) -> broker_config::Durability {
     }
 }
 
-fn raw_listener(listener: &api::Listener, placement: &Placement) -> RawListener {
+fn raw_listener(listener: &latest::Listener, placement: &Placement) -> RawListener {
     let port = placement.listener_ports.get(&listener.name).copied();
     RawListener {
         name: listener.name.clone(),

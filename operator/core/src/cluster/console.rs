@@ -1,7 +1,8 @@
 //! `spec.console`: the brokers' `[console]`, and its port. Pure.
 
 use broker_config as config;
-use operator_api::cluster::{Console, ConsoleOidc, ConsoleProtocol, Listener};
+use operator_api::cluster::ConsoleProtocol;
+use operator_api::latest::{Console, ConsoleOidc, Listener};
 
 use super::authentication::{from_file, tls};
 use super::configuration::Placement;
@@ -33,8 +34,7 @@ impl ValidatedCluster {
     /// The console's port on Kubernetes, in the form of a listener.
     pub(super) fn console_port(&self) -> Option<Listener> {
         let spec = self.console.as_ref()?;
-        let (port, service) = (spec.port.unwrap_or(PORT), spec.service.clone());
-        Some(Listener { name: CONSOLE.into(), port, service, ..Listener::tls() })
+        Some(Listener::new(CONSOLE, spec.port.unwrap_or(PORT), spec.service.clone()))
     }
 
     /// The ports of a pod that are open to everybody.

@@ -4,7 +4,8 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use broker_config as config;
-use operator_api::cluster::{AuthenticationMethod, Enrolment, Listener};
+use operator_api::cluster::{AuthenticationMethod, Enrolment};
+use operator_api::latest::Listener;
 
 use super::authentication::{CERTIFICATE, seconds};
 use super::configuration::Placement;
@@ -31,12 +32,10 @@ impl ValidatedCluster {
     /// The ports that devices reach: the listeners, and that of enrolment in the form of one.
     #[must_use]
     pub fn public_ports(&self) -> Vec<Listener> {
-        let enrolment = self.enrolment.iter().map(|spec| Listener {
-            name: ENROLMENT.into(),
-            port: spec.port,
-            service: spec.service.clone(),
-            ..Listener::tls()
-        });
+        let enrolment = self
+            .enrolment
+            .iter()
+            .map(|spec| Listener::new(ENROLMENT, spec.port, spec.service.clone()));
         self.listeners.iter().cloned().chain(enrolment).collect()
     }
 

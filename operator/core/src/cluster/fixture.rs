@@ -1,6 +1,6 @@
 //! Clusters for tests: from YAML through the real validation.
 
-use operator_api::MqttCluster;
+use operator_api::latest::MqttCluster;
 
 use super::{ClusterFacts, Platform, ValidatedCluster, validate};
 

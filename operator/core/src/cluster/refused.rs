@@ -2,7 +2,8 @@
 //! stays, and `Ready` says what to change. Pure.
 
 use jiff::Timestamp;
-use operator_api::{MqttCluster, MqttClusterStatus};
+use operator_api::MqttClusterStatus;
+use operator_api::latest::MqttCluster;
 
 use super::Problem;
 use crate::condition::{Finding, set_conditions, stall};

@@ -3,7 +3,7 @@
 use broker_admin_api::{BrokerStatus, RevocationCheck};
 use broker_config as config;
 use operator_api::cluster as api;
-use operator_api::cluster::authentication::CertificateSource;
+use operator_api::latest::CertificateSource;
 
 use super::authentication::seconds;
 use super::secret_files::{Content, SecretFiles};

@@ -6,7 +6,8 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use operator_api::{MqttCluster, SecretKeyRef};
+use operator_api::SecretKeyRef;
+use operator_api::latest::MqttCluster;
 use sha2::{Digest, Sha256};
 
 use super::names::WATCH_LABEL;

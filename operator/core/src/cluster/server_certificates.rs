@@ -1,8 +1,7 @@
 //! `spec.tls.serverCertificates` and the other fields that name issuers, from the spec to the brokers' configuration. Pure.
 
 use broker_config::NamedCertificate;
-use operator_api::MqttCluster;
-use operator_api::cluster::authentication::IdentitySource;
+use operator_api::latest::{IdentitySource, MqttCluster};
 
 use super::secret_files::{Content, SecretFiles};
 use super::{ClusterFacts, Platform, Problem, ValidatedCluster};

@@ -79,7 +79,7 @@ pub struct StatusInput<'a> {
 /// Where clients connect inside Kubernetes.
 #[must_use]
 pub fn kubernetes_endpoints(cluster: &ValidatedCluster) -> Vec<Endpoint> {
-    let endpoint = |listener: &operator_api::cluster::Listener| Endpoint {
+    let endpoint = |listener: &operator_api::latest::Listener| Endpoint {
         listener: listener.name.clone(),
         address: cluster.listener_address(listener),
     };

@@ -5,12 +5,12 @@
 
 use std::time::Duration;
 
-use operator_api::cluster::authentication::IdentitySource;
 use operator_api::cluster::{
-    Discovery, Durability, DurabilityRule, FoundedFrom, Listener, PartitionPolicy, PolicySettings,
+    Discovery, Durability, DurabilityRule, FoundedFrom, PartitionPolicy, PolicySettings,
     PullPolicy, Resources, Retained, Sessions, WhenDeleted,
 };
-use operator_api::{MqttCluster, SecretKeyRef, measure};
+use operator_api::latest::{IdentitySource, Listener, MqttCluster};
+use operator_api::{SecretKeyRef, measure};
 
 use super::build::pod_template::check_overlay;
 use super::configuration::{self, Placement};
@@ -96,7 +96,7 @@ pub struct ValidatedCluster {
     /// The endpoint at which devices get their certificates.
     pub enrolment: Option<operator_api::cluster::Enrolment>,
     /// The console's own port, and its logins.
-    pub console: Option<operator_api::cluster::Console>,
+    pub console: Option<operator_api::latest::Console>,
     /// The token that Prometheus shows; `None` if the metrics are open.
     pub metrics_token: Option<SecretKeyRef>,
     /// A CA that was brought along or ordered from cert-manager: the Secret with it.

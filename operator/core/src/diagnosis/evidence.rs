@@ -3,7 +3,8 @@
 use broker_admin_api::BrokerStatus;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Event, PersistentVolumeClaim, Pod};
-use operator_api::{Condition, MqttBackup, MqttCluster};
+use operator_api::latest::MqttCluster;
+use operator_api::{Condition, MqttBackup};
 
 use super::Dependent;
 use crate::cluster::names::ClusterNames;

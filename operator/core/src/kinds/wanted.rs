@@ -6,7 +6,7 @@ use std::path::Path;
 
 use broker_policy::RecordKey;
 use jiff::Timestamp;
-use operator_api::MqttCluster;
+use operator_api::latest::MqttCluster;
 
 use super::copies::{Copies, PREFIX};
 use super::{Find, Module, Object, Order, Room, Traits, Unchecked, capacity};

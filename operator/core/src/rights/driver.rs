@@ -6,8 +6,9 @@ use std::time::{Duration, Instant};
 use broker_policy::records::{Owner, Ownership};
 use broker_policy::{Record, RecordKey, RecordSet, Revision};
 use jiff::Timestamp;
+use operator_api::MqttAcl;
 use operator_api::acl::RuleAction;
-use operator_api::{MqttAcl, MqttCluster};
+use operator_api::latest::MqttCluster;
 
 use super::revoked::{Declared, ListSource};
 use super::{Coverage, FailureKind, PushFailure, Report, RetrySchedule, Survey};

@@ -1,7 +1,7 @@
 //! Which versions can follow the running one. Pure.
 
-use operator_api::MqttCluster;
 use operator_api::cluster::PlannedStep;
+use operator_api::latest::MqttCluster;
 
 use super::history::{Attempt, History, Release};
 use crate::cluster::{Problem, ProblemReason};

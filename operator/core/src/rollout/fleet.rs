@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use jiff::Timestamp;
-use operator_api::cluster::MqttClusterSpec;
+use operator_api::latest::MqttClusterSpec;
 
 use super::history::{History, Release};
 use crate::cluster::{Problem, ProblemReason};

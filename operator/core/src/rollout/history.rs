@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use broker_admin_api::Connects;
 use jiff::Timestamp;
-use operator_api::MqttCluster;
-use operator_api::cluster::{Image, MqttClusterSpec, Resources};
+use operator_api::cluster::{Image, Resources};
+use operator_api::latest::{MqttCluster, MqttClusterSpec};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 

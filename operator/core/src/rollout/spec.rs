@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use operator_api::cluster::{MqttClusterSpec, OnFailure};
+use operator_api::cluster::OnFailure;
+use operator_api::latest::MqttClusterSpec;
 
 use super::history::Release;
 use super::window::Windows;

@@ -1,7 +1,8 @@
 //! A simulated roll with a spec, a history and a status, driven as a platform does it. For tests.
 
 use broker_admin_api::{Connects, ServedCertificate};
-use operator_api::{MqttCluster, MqttClusterStatus};
+use operator_api::MqttClusterStatus;
+use operator_api::latest::MqttCluster;
 
 use super::simulated::{Roll, seconds};
 use super::{History, NextStep, Observed, Others, Situation};

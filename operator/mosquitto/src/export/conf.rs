@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use broker_config::Mqtt;
 use broker_policy::Policy;
-use operator_api::cluster::{AuthenticationMethod, ClientCertificates, Listener, Protocol};
+use operator_api::cluster::{AuthenticationMethod, ClientCertificates, Protocol};
+use operator_api::latest::Listener;
 use operator_core::cluster::ValidatedCluster;
 use operator_pki::{LeafRequest, Purpose, ensure_leaf, given_authority};
 use serde_json::Value;

@@ -1,6 +1,7 @@
 //! Clusters that don't fit Mosquitto one to one.
 
-use operator_api::{MqttCluster, MqttUser};
+use operator_api::MqttUser;
+use operator_api::latest::MqttCluster;
 use operator_mosquitto::Difference::{Gap, Wider};
 use operator_mosquitto::{ExportOptions, Manifests, export};
 use serde_json::{Value, from_value, json};

@@ -2,8 +2,9 @@
 
 use jiff::Timestamp;
 use kube::runtime::reflector::ObjectRef;
+use operator_api::MqttClusterStatus;
 use operator_api::cluster::BackupSource;
-use operator_api::{MqttCluster, MqttClusterStatus};
+use operator_api::latest::MqttCluster;
 use operator_core::backup::founding::{self, Step};
 use operator_core::backup::job::{JobRequest, Progress, Work, account_name};
 use operator_core::backup::{At, Failure};

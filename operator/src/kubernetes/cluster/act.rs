@@ -3,7 +3,7 @@
 use k8s_openapi::api::core::v1::Pod;
 use kube::Resource as _;
 use kube::runtime::reflector::ObjectRef;
-use operator_api::MqttCluster;
+use operator_api::latest::MqttCluster;
 use operator_core::balance::Situation;
 use operator_core::membership::Step;
 use operator_core::rollout::NextStep;

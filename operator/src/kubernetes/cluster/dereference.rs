@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use kube::ResourceExt;
 use kube::runtime::reflector::ObjectRef;
-use operator_api::MqttCluster;
+use operator_api::latest::MqttCluster;
 use operator_core::cert_manager::cluster::given_authority_secret;
 use operator_core::cluster::volumes::brokers_of;
 use operator_core::cluster::{ClusterFacts, Platform, ValidatedCluster};

@@ -1,6 +1,7 @@
 //! The diagnosis for the console, from the caches. It costs no call of the API server. IO.
 
-use operator_api::{MqttCluster, MqttClusterStatus};
+use operator_api::MqttClusterStatus;
+use operator_api::latest::MqttCluster;
 use operator_core::diagnosis::{Evidence, Findings};
 use operator_core::rollout::Observed;
 

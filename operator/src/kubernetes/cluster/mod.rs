@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 
 use kube::ResourceExt;
 use kube::runtime::controller::Action;
-use operator_api::{MqttCluster, MqttClusterStatus, MqttUser};
+use operator_api::latest::MqttCluster;
+use operator_api::{MqttClusterStatus, MqttUser};
 use operator_core::cluster::build::{self, BuildFacts};
 use operator_core::cluster::configuration::{Placement, render};
 use operator_core::cluster::refused;

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
-use operator_api::{Condition, MqttCluster, MqttClusterStatus};
+use operator_api::latest::MqttCluster;
+use operator_api::{Condition, MqttClusterStatus};
 use operator_core::capacity::QUEUES_FIT;
 use operator_core::cluster::hindrance::POD_NOT_CREATED;
 use operator_core::cluster::refused;

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use operator_api::{MqttCluster, MqttUser};
+use operator_api::MqttUser;
+use operator_api::latest::MqttCluster;
 use operator_core::backup::Handover;
 
 use super::super::backup::handover;

@@ -4,7 +4,8 @@
 use std::sync::Arc;
 
 use broker_revocation::{List, Reason, Revocation};
-use operator_api::{MqttCluster, MqttUser};
+use operator_api::MqttUser;
+use operator_api::latest::MqttCluster;
 use operator_core::rights::Driver;
 use operator_core::user::SecretData;
 

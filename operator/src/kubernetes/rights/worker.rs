@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kube::runtime::reflector::ObjectRef;
-use operator_api::MqttCluster;
+use operator_api::latest::MqttCluster;
 use operator_core::cluster::configuration::Placement;
 use operator_core::cluster::status::PolicyState;
 use operator_core::kinds::{Find, Wanted};

@@ -1,7 +1,7 @@
 //! Rollouts on this machine. There is one broker program, so only settings can go back. IO: saves the
 //! record.
 
-use operator_api::MqttCluster;
+use operator_api::latest::MqttCluster;
 use operator_core::cluster::ValidatedCluster;
 use operator_core::rollout::{
     Decision, HaltReason, History, NextStep, Observed, Others, Situation, Wanted, is_at_least,

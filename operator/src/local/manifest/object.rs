@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
-use operator_api::{MqttAcl, MqttBackup, MqttCluster, MqttUser, kinds as api};
+use operator_api::latest::MqttCluster;
+use operator_api::{MqttAcl, MqttBackup, MqttUser, kinds as api};
 use operator_core::kinds::{ConfigMapData, DECLARED, Object};
 use operator_core::user::SecretData;
 use serde_json::{Value, from_value};

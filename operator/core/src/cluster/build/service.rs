@@ -2,7 +2,7 @@
 
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
-use operator_api::cluster::Listener;
+use operator_api::latest::Listener;
 
 use super::metadata;
 use crate::cluster::names::{ADMIN_PORT, PEER_PORT};

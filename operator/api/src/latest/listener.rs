@@ -1,0 +1,111 @@
+//! `spec.listeners`. Pure.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::cluster::{
+    AuthenticationMethod, ClientCertificates, ListenerLimits, ListenerService, Protocol,
+};
+use crate::schema::bounded;
+
+/// Where clients connect.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[schemars(extend("x-kubernetes-validations" = [
+    {"rule": "!has(self.protocol) || self.protocol in ['mqtts', 'wss', 'https'] || \
+         (has(self.acknowledgePlaintext) && self.acknowledgePlaintext)",
+     "message": "this listener is not encrypted: use protocol mqtts, wss or https, or set acknowledgePlaintext: true"},
+    {"rule": "!has(self.protocol) || self.protocol in ['mqtts', 'wss', 'https'] || !has(self.authentication) || \
+         !('x509' in self.authentication)",
+     "message": "x509 needs an encrypted listener: use protocol mqtts, wss or https, or leave x509 out"},
+    {"rule": "!has(self.protocol) || self.protocol in ['mqtts', 'wss', 'https'] || !has(self.clientCertificates) || \
+         self.clientCertificates == 'none'",
+     "message": "clientCertificates needs an encrypted listener: use protocol mqtts, wss or https, or leave it out"},
+    {"rule": "!has(self.authentication) || !('x509' in self.authentication) || \
+         !has(self.clientCertificates) || self.clientCertificates != 'none'",
+     "message": "x509 needs client certificates: set clientCertificates to optional or required, or leave \
+         x509 out of authentication"},
+    {"rule": "self.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$') && !self.name.contains('--')",
+     "message": "a listener's name consists of lower-case letters, digits and -, and starts with a letter"},
+    {"rule": "!self.name.endsWith('brokers')",
+     "message": "a listener's name must not end with brokers, which names the Service between the brokers"},
+    {"rule": "self.port >= 1024 && self.port <= 65535 && !(self.port in [7883, 8443])",
+     "message": "port must be from 1024 to 65535, and neither 7883 (between brokers) nor 8443 (admin API)"},
+]))]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Listener {
+    /// The name, at most 15 characters; the Service is called `<cluster>-<name>`.
+    #[schemars(schema_with = "bounded::<15>")]
+    pub name: String,
+    /// What is spoken: MQTT, MQTT in WebSocket messages on any path (ws, wss), or HTTP requests that
+    /// publish (http, https).
+    #[serde(default)]
+    pub protocol: Protocol,
+    /// The port of the brokers and of the Service.
+    pub port: i32,
+    /// How clients may say who they are; default: password, and x509 where it is encrypted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 2))]
+    pub authentication: Option<Vec<AuthenticationMethod>>,
+    /// Whether clients are asked for a certificate; default: optional where it is encrypted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client_certificates: Option<ClientCertificates>,
+    /// Must be true for a listener that is not encrypted.
+    #[serde(default)]
+    pub acknowledge_plaintext: bool,
+    /// The Service in front of it.
+    #[serde(default)]
+    pub service: ListenerService,
+    /// Limits on each broker.
+    #[serde(default)]
+    pub limits: ListenerLimits,
+}
+
+impl Listener {
+    /// The listener that a cluster has when none is named: `tls` at port 8883.
+    #[must_use]
+    pub fn tls() -> Self {
+        Self::new("tls", 8883, ListenerService::default())
+    }
+
+    /// An `mqtts` listener with default settings.
+    #[must_use]
+    pub fn new(name: &str, port: i32, service: ListenerService) -> Self {
+        Self {
+            name: name.into(),
+            protocol: Protocol::Mqtts,
+            port,
+            authentication: None,
+            client_certificates: None,
+            acknowledge_plaintext: false,
+            service,
+            limits: ListenerLimits::default(),
+        }
+    }
+
+    /// How clients may say who they are, with the default filled in.
+    #[must_use]
+    pub fn authentication_methods(&self) -> Vec<AuthenticationMethod> {
+        match &self.authentication {
+            Some(methods) => methods.clone(),
+            None if self.client_certificates() == ClientCertificates::None => {
+                vec![AuthenticationMethod::Password]
+            }
+            None => vec![AuthenticationMethod::Password, AuthenticationMethod::X509],
+        }
+    }
+
+    /// Whether clients are asked for a certificate, with the default filled in.
+    #[must_use]
+    pub fn client_certificates(&self) -> ClientCertificates {
+        let wants_x509 = self
+            .authentication
+            .as_ref()
+            .is_none_or(|methods| methods.contains(&AuthenticationMethod::X509));
+        match self.client_certificates {
+            Some(client_certificates) => client_certificates,
+            None if self.protocol.is_tls() && wants_x509 => ClientCertificates::Optional,
+            None => ClientCertificates::None,
+        }
+    }
+}

@@ -1,0 +1,15 @@
+//! The current definitions of the types that have gained fields since 0.2.0. Pure.
+//!
+//! They are `#[non_exhaustive]`, so later versions can add fields. To build one, start from its
+//! `Default` or constructor, or deserialize it. The types with the same names outside this module
+//! keep their released fields and ignore newer ones.
+
+mod authentication;
+mod cluster;
+mod console;
+mod listener;
+
+pub use authentication::{CertificateSource, IdentitySource};
+pub use cluster::{MqttCluster, MqttClusterSpec};
+pub use console::{Console, ConsoleOidc};
+pub use listener::Listener;
