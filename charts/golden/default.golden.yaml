@@ -8,9 +8,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
 spec:
   podSelector:
     matchLabels:
@@ -30,9 +30,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
 ---
 # Source: mqtt-operator/templates/admin-api.yaml
 # The operator answers the requests for its own signer, and asks RBAC for the sender's role.
@@ -43,9 +43,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
 rules:
   - apiGroups: [certificates.k8s.io]
     resources: [certificatesigningrequests]
@@ -70,9 +70,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
     mqtt.dunlin.io/login: "true"
 rules:
   - apiGroups: [certificates.k8s.io]
@@ -92,9 +92,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
 rules:
   - apiGroups: [mqtt.dunlin.io]
     resources: [mqttclusters/viewer]
@@ -118,9 +118,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
 rules:
   - apiGroups: [mqtt.dunlin.io]
     resources: [mqttclusters/operator]
@@ -147,9 +147,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
 rules:
   - apiGroups: [mqtt.dunlin.io]
     resources: [mqttclusters/administrator]
@@ -175,9 +175,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
 rules:
   - apiGroups: [mqtt.dunlin.io]
     resources: [mqttclusters, mqttacls, mqttbackups, mqttsinks, mqttrules, mqttbridges, mqttschemas, mqttextensions, mqttstreams]
@@ -252,9 +252,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -275,9 +275,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -293,9 +293,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: mqtt-operator-signer}
 subjects:
   - {kind: ServiceAccount, name: mqtt-operator, namespace: dunlin-system}
@@ -308,9 +308,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: mqtt-operator}
 subjects:
   - {kind: ServiceAccount, name: mqtt-operator, namespace: dunlin-system}
@@ -325,9 +325,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -342,9 +342,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: mqtt-operator-leader-election}
 subjects:
   - {kind: ServiceAccount, name: mqtt-operator, namespace: dunlin-system}
@@ -358,9 +358,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
 spec:
   replicas: 2
   selector:
@@ -372,9 +372,9 @@ spec:
       labels:
         app.kubernetes.io/name: mqtt-operator
         app.kubernetes.io/instance: mqtt-operator
-        app.kubernetes.io/version: "0.2.0"
+        app.kubernetes.io/version: "0.3.0"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: "mqtt-operator-0.2.0"
+        helm.sh/chart: "mqtt-operator-0.3.0"
     spec:
       serviceAccountName: mqtt-operator
       terminationGracePeriodSeconds: 30
@@ -385,7 +385,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: operator
-          image: "ghcr.io/dunlin/mqtt-operator:0.2.0"
+          image: "ghcr.io/dunlin/mqtt-operator:0.3.0"
           imagePullPolicy: IfNotPresent
           args:
             - run
@@ -397,7 +397,7 @@ spec:
             - name: POD_NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             - name: DUNLIN_OPERATOR_IMAGE # backups and restores run it as Jobs
-              value: "ghcr.io/dunlin/mqtt-operator:0.2.0"
+              value: "ghcr.io/dunlin/mqtt-operator:0.3.0"
             - {name: DUNLIN_PERSONAL_CERTIFICATES, value: "true"}
             - {name: DUNLIN_LOG, value: "info"}
             - {name: DUNLIN_LOG_FORMAT, value: "json"}
@@ -437,9 +437,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
 spec:
   matchConstraints:
     resourceRules:
@@ -460,8 +460,8 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
 spec:
   policyName: dunlin-system-mqtt-operator

@@ -8,9 +8,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
 spec:
   podSelector:
     matchLabels:
@@ -30,9 +30,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
 ---
 # Source: mqtt-operator/templates/dashboard.yaml
 apiVersion: v1
@@ -44,9 +44,9 @@ metadata:
     app.kubernetes.io/instance: mqtt-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: mqtt-operator
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
     grafana_dashboard: "1"
-    helm.sh/chart: mqtt-operator-0.2.0
+    helm.sh/chart: mqtt-operator-0.3.0
     release: kube-prometheus-stack
 data:
   dunlin.operator.json: |
@@ -75,9 +75,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
 rules:
   - apiGroups: [certificates.k8s.io]
     resources: [certificatesigningrequests]
@@ -102,9 +102,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
     mqtt.dunlin.io/login: "true"
 rules:
   - apiGroups: [certificates.k8s.io]
@@ -124,9 +124,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
 rules:
   - apiGroups: [mqtt.dunlin.io]
     resources: [mqttclusters/viewer]
@@ -150,9 +150,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
 rules:
   - apiGroups: [mqtt.dunlin.io]
     resources: [mqttclusters/operator]
@@ -179,9 +179,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
 rules:
   - apiGroups: [mqtt.dunlin.io]
     resources: [mqttclusters/administrator]
@@ -207,9 +207,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
 rules:
   - apiGroups: [mqtt.dunlin.io]
     resources: [mqttclusters, mqttacls, mqttbackups, mqttsinks, mqttrules, mqttbridges, mqttschemas, mqttextensions, mqttstreams]
@@ -284,9 +284,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -307,9 +307,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -325,9 +325,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: mqtt-operator-signer}
 subjects:
   - {kind: ServiceAccount, name: mqtt-operator, namespace: dunlin-system}
@@ -340,9 +340,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: mqtt-operator}
 subjects:
   - {kind: ServiceAccount, name: mqtt-operator, namespace: dunlin-system}
@@ -357,9 +357,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -374,9 +374,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: mqtt-operator-leader-election}
 subjects:
   - {kind: ServiceAccount, name: mqtt-operator, namespace: dunlin-system}
@@ -390,9 +390,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
 spec:
   replicas: 2
   selector:
@@ -404,9 +404,9 @@ spec:
       labels:
         app.kubernetes.io/name: mqtt-operator
         app.kubernetes.io/instance: mqtt-operator
-        app.kubernetes.io/version: "0.2.0"
+        app.kubernetes.io/version: "0.3.0"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: "mqtt-operator-0.2.0"
+        helm.sh/chart: "mqtt-operator-0.3.0"
     spec:
       serviceAccountName: mqtt-operator
       terminationGracePeriodSeconds: 30
@@ -417,7 +417,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: operator
-          image: "ghcr.io/dunlin/mqtt-operator:0.2.0"
+          image: "ghcr.io/dunlin/mqtt-operator:0.3.0"
           imagePullPolicy: IfNotPresent
           args:
             - run
@@ -432,7 +432,7 @@ spec:
             - name: POD_NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             - name: DUNLIN_OPERATOR_IMAGE # backups and restores run it as Jobs
-              value: "ghcr.io/dunlin/mqtt-operator:0.2.0"
+              value: "ghcr.io/dunlin/mqtt-operator:0.3.0"
             - {name: DUNLIN_PERSONAL_CERTIFICATES, value: "true"}
             - {name: DUNLIN_LOG, value: "info"}
             - {name: DUNLIN_LOG_FORMAT, value: "json"}
@@ -472,9 +472,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
 spec:
   matchConstraints:
     resourceRules:
@@ -495,9 +495,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
 spec:
   policyName: dunlin-system-mqtt-operator
 ---
@@ -511,8 +511,8 @@ metadata:
     app.kubernetes.io/instance: mqtt-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: mqtt-operator
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: mqtt-operator-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: mqtt-operator-0.3.0
     release: kube-prometheus-stack
 spec:
   selector:
@@ -532,8 +532,8 @@ metadata:
     app.kubernetes.io/instance: mqtt-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: mqtt-operator
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: mqtt-operator-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: mqtt-operator-0.3.0
     release: kube-prometheus-stack
 spec:
   groups:

@@ -8,9 +8,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
 spec:
   podSelector:
     matchLabels:
@@ -30,9 +30,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
 ---
 # Source: mqtt-operator/templates/rbac.yaml
 # For people: aggregated into the cluster's own view, edit and admin roles.
@@ -43,9 +43,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -66,9 +66,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -85,9 +85,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
 rules:
   - apiGroups: [mqtt.dunlin.io]
     resources: [mqttclusters, mqttacls, mqttbackups, mqttsinks, mqttrules, mqttbridges, mqttschemas, mqttextensions, mqttstreams]
@@ -165,9 +165,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
 rules:
   - apiGroups: [mqtt.dunlin.io]
     resources: [mqttclusters, mqttacls, mqttbackups, mqttsinks, mqttrules, mqttbridges, mqttschemas, mqttextensions, mqttstreams]
@@ -246,9 +246,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -263,9 +263,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: mqtt-operator}
 subjects:
   - {kind: ServiceAccount, name: mqtt-operator, namespace: dunlin-system}
@@ -279,9 +279,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: mqtt-operator}
 subjects:
   - {kind: ServiceAccount, name: mqtt-operator, namespace: dunlin-system}
@@ -295,9 +295,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: mqtt-operator-leader-election}
 subjects:
   - {kind: ServiceAccount, name: mqtt-operator, namespace: dunlin-system}
@@ -311,9 +311,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
 spec:
   replicas: 2
   selector:
@@ -325,9 +325,9 @@ spec:
       labels:
         app.kubernetes.io/name: mqtt-operator
         app.kubernetes.io/instance: mqtt-operator
-        app.kubernetes.io/version: "0.2.0"
+        app.kubernetes.io/version: "0.3.0"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: "mqtt-operator-0.2.0"
+        helm.sh/chart: "mqtt-operator-0.3.0"
     spec:
       serviceAccountName: mqtt-operator
       terminationGracePeriodSeconds: 30
@@ -338,7 +338,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: operator
-          image: "ghcr.io/dunlin/mqtt-operator:0.2.0"
+          image: "ghcr.io/dunlin/mqtt-operator:0.3.0"
           imagePullPolicy: IfNotPresent
           args:
             - run
@@ -352,7 +352,7 @@ spec:
             - name: POD_NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             - name: DUNLIN_OPERATOR_IMAGE # backups and restores run it as Jobs
-              value: "ghcr.io/dunlin/mqtt-operator:0.2.0"
+              value: "ghcr.io/dunlin/mqtt-operator:0.3.0"
             - {name: DUNLIN_LOG, value: "info"}
             - {name: DUNLIN_LOG_FORMAT, value: "json"}
           ports:
@@ -391,9 +391,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
 spec:
   matchConstraints:
     resourceRules:
@@ -417,9 +417,9 @@ metadata:
   labels:
     app.kubernetes.io/name: mqtt-operator
     app.kubernetes.io/instance: mqtt-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: "mqtt-operator-0.2.0"
+    helm.sh/chart: "mqtt-operator-0.3.0"
 spec:
   policyName: dunlin-system-mqtt-operator
 ---
@@ -433,8 +433,8 @@ metadata:
     app.kubernetes.io/instance: mqtt-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: mqtt-operator
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: mqtt-operator-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: mqtt-operator-0.3.0
 spec:
   selector:
     matchLabels:

@@ -5,7 +5,7 @@ kind: MqttCluster
 metadata:
   name: fleet
 spec:
-  version: 0.2.0
+  version: 0.3.0
   replicas: 3
   durability: quorum
   durabilityRules:

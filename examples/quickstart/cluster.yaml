@@ -4,5 +4,5 @@ kind: MqttCluster
 metadata:
   name: fleet
 spec:
-  version: 0.2.0
+  version: 0.3.0
   replicas: 3

@@ -11,7 +11,7 @@
 pub const FEATURE_LEVEL_FIRST: u16 = 1;
 
 /// Highest level that this broker knows.
-pub const FEATURE_LEVEL_MAX: u16 = 8;
+pub const FEATURE_LEVEL_MAX: u16 = 9;
 
 /// Something that a cluster does only once all of its members know it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
