@@ -16,6 +16,7 @@ pub mod digest;
 pub mod document;
 pub mod outside;
 pub mod password;
+pub mod placeholder;
 pub mod realm;
 pub mod record;
 pub mod record_set;

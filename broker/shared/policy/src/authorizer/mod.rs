@@ -9,6 +9,7 @@ mod decision_cache;
 mod explanation;
 mod grants;
 mod rule_set;
+mod shared;
 mod trie;
 
 #[cfg(test)]

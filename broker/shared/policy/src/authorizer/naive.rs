@@ -33,14 +33,54 @@ impl Naive<'_> {
                 return deny(Because::ReservedTopic);
             }
         }
-        if let Some(decided) = roles.iter().find_map(|role| self.ask(role, action, topic)) {
-            return decided;
+        match (action, &topic.splitn(3, '/').collect::<Vec<_>>()[..]) {
+            (Action::Subscribe | Action::Unsubscribe, ["$share", _, filter]) => {
+                self.shared(&roles, action, topic, filter)
+            }
+            (Action::Replay, ["$share", _, filter]) => self.plain(&roles, action, filter),
+            _ => self.plain(&roles, action, topic),
         }
-        if action == Action::Subscribe
-            && roles.iter().any(|role| role.extends_to_shared)
-            && let ["$share", _, filter] = topic.splitn(3, '/').collect::<Vec<_>>()[..]
-            && let Some(decided) = roles.iter().find_map(|role| self.ask(role, action, filter))
-        {
+    }
+
+    fn shared(&self, roles: &[&Role], action: Action, topic: &str, filter: &str) -> Explanation {
+        let plain = self.plain(roles, action, filter);
+        let inner = |acl: &Acl| acl.topic.splitn(3, '/').nth(2).unwrap_or("#").to_owned();
+        let by_group = roles.iter().find_map(|&role| {
+            let mut role = role.clone();
+            if filter.starts_with('$') && !plain.is_allowed {
+                let mut seen = std::collections::HashSet::new();
+                role.acls.retain(|acl| seen.insert((acl.acl_type, acl.topic.clone())));
+                role.acls.retain(|acl| !acl.allow || inner(acl).starts_with('$'));
+            }
+            self.ask(&role, action, topic)
+        });
+        let Some(by_group) = by_group else {
+            let stands = !plain.is_allowed || roles.iter().any(|role| role.extends_to_shared);
+            return if stands { plain } else { self.plain(&[], action, filter) };
+        };
+        let place = |name: &str| roles.iter().position(|role| role.name == name);
+        let is_denied = match (&by_group.because, &plain.because) {
+            _ if plain.is_allowed || !by_group.is_allowed => false,
+            (Because::Acl { role, acl }, Because::Acl { role: other, acl: denial }) => {
+                let is_exception = match denial.acl_type.is_literal() {
+                    true => acl.acl_type.is_literal(),
+                    false => covers(&denial.topic, &inner(acl)),
+                };
+                !is_exception
+                    || (place(role), acl.acl_type, -acl.priority)
+                        > (place(other), denial.acl_type, -denial.priority)
+            }
+            (Because::Acl { role, .. }, Because::WildcardSubscription { role: other }) => {
+                place(role) >= place(other)
+            }
+            _ => false,
+        };
+        if is_denied { plain } else { by_group }
+    }
+
+    fn plain(&self, roles: &[&Role], action: Action, topic: &str) -> Explanation {
+        let deny = |because| Explanation { is_allowed: false, because };
+        if let Some(decided) = roles.iter().find_map(|role| self.ask(role, action, topic)) {
             return decided;
         }
         if topic.starts_with("$CONTROL") {
@@ -48,7 +88,7 @@ impl Naive<'_> {
         }
         let Some(kind) = action.access_kind() else { return deny(Because::NoReplayRule) };
         Explanation {
-            is_allowed: settings.default_access.allows(kind),
+            is_allowed: self.settings().default_access.allows(kind),
             because: Because::Default { kind: kind.as_str().to_owned() },
         }
     }

@@ -46,8 +46,13 @@ fn topic() -> impl Strategy<Value = String> {
     })
 }
 
+/// One in three is behind `$share/GROUP/`.
+fn often_shared(topic: impl Strategy<Value = String>) -> impl Strategy<Value = String> {
+    (select(&["", "", "$share/a/"][..]), topic).prop_map(|(group, topic)| format!("{group}{topic}"))
+}
+
 fn acl() -> impl Strategy<Value = Acl> {
-    (select(&AclType::ALL[..]), filter(), -2..3, any::<bool>())
+    (select(&AclType::ALL[..]), often_shared(filter()), -2..3, any::<bool>())
         .prop_map(|(acl_type, topic, priority, allow)| Acl { acl_type, topic, priority, allow })
 }
 
@@ -120,13 +125,15 @@ fn records() -> impl Strategy<Value = Vec<Record>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(400))]
+    #![proptest_config(ProptestConfig {
+        rng_seed: proptest::test_runner::RngSeed::Fixed(7), ..ProptestConfig::with_cases(400)
+    })]
 
     #[test]
     fn compiled_rules_decide_and_explain_as_the_naive_reading(
         records in records(),
         questions in prop::collection::vec(
-            (prop::option::of(select(NAMES)), select(NAMES), select(&Action::ALL[..]), topic()),
+            (prop::option::of(select(NAMES)), select(NAMES), select(&Action::ALL[..]), often_shared(topic())),
             1..60,
         ),
     ) {
@@ -205,6 +212,36 @@ fn a_shared_subscription_needs_an_acl_of_its_own() {
     let authorizer = policy.authorizer(Some("a"), "c");
     assert!(authorizer.allows(Action::Subscribe, "x/#"));
     assert!(!authorizer.allows(Action::Subscribe, "$share/g/x"));
+}
+
+#[test]
+fn a_group_acl_opens_a_denied_or_dollar_filter_only_by_naming_it() {
+    // In evaluation order; `!` denies.
+    for (acls, filter, expected) in [
+        ("$share/#", "a", true),
+        ("$share/#", "$aws/#", false),
+        ("$share/+/+/a", "$aws/a", false),
+        ("$share/#", "$CONTROL/#", false),
+        ("$share/# $aws/#", "$aws/#", true),
+        ("$share/# $share/+/$aws/#", "$aws/#", true),
+        ("!$share/# $share/+/$aws/#", "$aws/#", false),
+        ("$share/# !secret/#", "secret/a", false),
+        ("$share/g/jobs/# !#", "jobs/a", true),
+        ("!# $share/g/jobs/#", "jobs/a", false),
+    ] {
+        let acl = |(at, text): (i32, &str)| Acl {
+            priority: -at,
+            ..acl_of(
+                AclType::SubscribePattern,
+                text.trim_start_matches('!'),
+                !text.starts_with('!'),
+            )
+        };
+        let policy = policy_with((0..).zip(acls.split(' ')).map(acl).collect(), &["a"]);
+        let shared = format!("$share/g/{filter}");
+        let found = policy.authorizer(Some("a"), "c").allows(Action::Subscribe, &shared);
+        assert_eq!(found, expected, "{acls}: {shared}");
+    }
 }
 
 #[test]

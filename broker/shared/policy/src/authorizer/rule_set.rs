@@ -6,10 +6,10 @@ use std::sync::Arc;
 use super::cache::RuleSource;
 use super::explanation::{Because, Explanation};
 use super::trie::{Search, Trie, UNRANKED};
-use super::{Action, Identity};
+use super::{Action, Identity, shared};
 use crate::digest::Digest;
 use crate::outside::{EVERYTHING_ROLE, SOURCE_ROLE};
-use crate::record::{AclType, DefaultAccess, Record, Role};
+use crate::record::{Acl, AclType, DefaultAccess, Record, Role};
 use crate::record_set::Entry;
 use mqtt_protocol::topic::{has_wildcard, matches};
 
@@ -31,11 +31,13 @@ pub(crate) struct RuleSet {
     subscribe: Trie,
     unsubscribe: Trie,
     replay: Trie,
+    /// The group ACLs that [reach `$` filters](shared::reaches_dollar_filters), by action.
+    dollar_groups: HashMap<Action, Trie>,
     subscribe_literals: HashMap<Box<str>, u32>,
     unsubscribe_literals: HashMap<Box<str>, u32>,
     /// Rank at which the first role that allows no wildcard subscription is asked.
     wildcard_denial: u32,
-    /// Whether a role has [`Role::extends_to_shared`].
+    /// Whether an Allow for a filter also allows sharing it. In Mosquitto's formats it need not.
     extends_to_shared: bool,
     /// By action: the first rank behind a role whose [`Role::allows_rest`] allows it.
     allowed_from: [u32; Action::ALL.len()],
@@ -115,6 +117,7 @@ impl RuleSet {
             subscribe: Trie::default(),
             unsubscribe: Trie::default(),
             replay: Trie::default(),
+            dollar_groups: HashMap::new(),
             subscribe_literals: HashMap::new(),
             unsubscribe_literals: HashMap::new(),
             wildcard_denial: UNRANKED,
@@ -161,8 +164,18 @@ impl RuleSet {
         }
         self.extends_to_shared |= role.extends_to_shared;
         let names = role.substitution;
-        for (position, acl) in role.acls.iter().enumerate() {
+        for (position, acl) in role.evaluated_acls() {
             let rank = self.push(Rule { role: index, acl: Some(position), allow: acl.allow });
+            self.extends_to_shared |=
+                role.is_from_operator() && acl.allow && acl.acl_type.is_subscription();
+            let pattern_of = match acl.acl_type {
+                AclType::SubscribePattern => Some(Action::Subscribe),
+                AclType::UnsubscribePattern => Some(Action::Unsubscribe),
+                _ => None,
+            };
+            if let Some(action) = pattern_of.filter(|_| shared::reaches_dollar_filters(acl)) {
+                self.dollar_groups.entry(action).or_default().insert(&acl.topic, rank, names);
+            }
             match acl.acl_type {
                 AclType::PublishClientSend => self.publish.insert(&acl.topic, rank, names),
                 AclType::PublishClientReceive => self.receive.insert(&acl.topic, rank, names),
@@ -200,6 +213,7 @@ impl RuleSet {
         &self.key
     }
 
+    /// The one authorisation decision. The caller has resolved every prefix but `$share/GROUP/`.
     pub(super) fn decide(&self, action: Action, topic: &str, identity: &Identity) -> Verdict {
         match self.basis {
             Basis::Roles => self.decide_by_rules(action, topic, identity),
@@ -224,7 +238,7 @@ impl RuleSet {
             _ => (true, false),
         };
         let is_never_asked = matches!(action, Action::Unsubscribe | Action::Replay);
-        if is_settled || is_never_asked || topic.starts_with(CONTROL) {
+        if is_settled || is_never_asked || shared::real_filter(action, topic).starts_with(CONTROL) {
             return verdict;
         }
         let by_rules = verdict.is_allowed();
@@ -236,14 +250,69 @@ impl RuleSet {
         if action == Action::Publish && is_reserved(topic) {
             return Verdict::ReservedTopic;
         }
-        let mut rank = self.lowest_rank(action, topic, identity);
-        if action == Action::Subscribe
-            && rank == UNRANKED
-            && self.extends_to_shared
-            && let Some(filter) = shared_filter(topic)
-        {
-            rank = self.lowest_rank(action, filter, identity);
+        let real = shared::real_filter(action, topic);
+        let rank = self.lowest_rank(self.trie(action), action, real, identity);
+        if real.len() == topic.len() || action == Action::Replay {
+            return self.verdict(action, real, rank);
         }
+        self.decide_shared(action, topic, rank, identity)
+    }
+
+    /// Applies the [group ACLs](shared) to a shared subscription. `rank` decides about its filter.
+    #[cold]
+    fn decide_shared(
+        &self,
+        action: Action,
+        topic: &str,
+        rank: u32,
+        identity: &Identity,
+    ) -> Verdict {
+        let filter = shared::real_filter(action, topic);
+        let by_filter = self.verdict(action, filter, rank);
+        let patterns = match filter.starts_with('$') && !by_filter.is_allowed() {
+            true => self.dollar_groups.get(&action),
+            false => Some(self.trie(action)),
+        };
+        let group_rank = match patterns {
+            Some(patterns) => self.lowest_rank(patterns, action, topic, identity),
+            None => self.lowest_rank(&Trie::default(), action, topic, identity),
+        };
+        let by_group = self.verdict(action, filter, group_rank);
+        let is_first_mqtt_acl =
+            rank < group_rank && self.acl(rank).is_some_and(|(role, _)| role.is_from_operator());
+        let filter_decides = match (by_filter, by_group) {
+            _ if is_first_mqtt_acl => true,
+            (Verdict::Rule { allow: false, .. }, Verdict::Rule { allow: true, .. }) => {
+                !self.overrules(group_rank, rank)
+            }
+            (_, Verdict::Rule { .. }) => false,
+            _ => self.extends_to_shared || !by_filter.is_allowed(),
+        };
+        if filter_decides { by_filter } else { by_group }
+    }
+
+    /// Whether a group ACL is an exception to a denial, and has at least its priority.
+    fn overrules(&self, group_rank: u32, denial_rank: u32) -> bool {
+        let is_first = group_rank < denial_rank;
+        let Some(((role, group), (other, denial))) =
+            self.acl(group_rank).zip(self.acl(denial_rank))
+        else {
+            return is_first;
+        };
+        shared::is_exception(group, denial)
+            && (is_first || role.name == other.name && group.priority >= denial.priority)
+    }
+
+    /// The ACL with this rank, and its role.
+    fn acl(&self, rank: u32) -> Option<(&Role, &Acl)> {
+        let rule = self.rules.get(rank as usize)?;
+        let Record::Role(role) = &*self.roles[rule.role].record else { return None };
+        Some((role, &role.acls[rule.acl?]))
+    }
+
+    /// What the rule with this rank says, or else the default access.
+    #[inline(always)]
+    fn verdict(&self, action: Action, topic: &str, rank: u32) -> Verdict {
         let allowed_from = self.allowed_from[action as usize];
         if allowed_from != UNRANKED && rank >= allowed_from && !topic.starts_with(CONTROL) {
             return Verdict::Default { allow: true };
@@ -257,7 +326,13 @@ impl RuleSet {
         Verdict::Default { allow: is_default(self.default_access, action) }
     }
 
-    fn lowest_rank(&self, action: Action, topic: &str, identity: &Identity) -> u32 {
+    fn lowest_rank(
+        &self,
+        patterns: &Trie,
+        action: Action,
+        topic: &str,
+        identity: &Identity,
+    ) -> u32 {
         let literal = |literals: &HashMap<Box<str>, u32>| {
             if literals.is_empty() { UNRANKED } else { *literals.get(topic).unwrap_or(&UNRANKED) }
         };
@@ -272,7 +347,7 @@ impl RuleSet {
             // A topic name is a filter that covers only itself.
             Action::Replay => (Search::TopicFilter, UNRANKED),
         };
-        self.trie(action).search(search, topic, identity, bound)
+        patterns.search(search, topic, identity, bound)
     }
 
     pub(super) fn explain(&self, action: Action, verdict: Verdict) -> Explanation {
@@ -294,14 +369,10 @@ impl RuleSet {
     }
 
     fn explain_rule(&self, rank: u32) -> Because {
-        let rule = self.rules[rank as usize];
-        let entry = &self.roles[rule.role];
-        let role = entry.key.name().to_owned();
-        match (&*entry.record, rule.acl) {
-            (Record::Role(record), Some(acl)) => {
-                Because::Acl { role, acl: record.acls[acl].clone() }
-            }
-            _ => Because::WildcardSubscription { role },
+        let role = self.roles[self.rules[rank as usize].role].key.name().to_owned();
+        match self.acl(rank) {
+            Some((_, acl)) => Because::Acl { role, acl: acl.clone() },
+            None => Because::WildcardSubscription { role },
         }
     }
 }
@@ -309,12 +380,6 @@ impl RuleSet {
 /// Whether this default access allows the action.
 fn is_default(access: DefaultAccess, action: Action) -> bool {
     action.access_kind().is_some_and(|kind| access.allows(kind))
-}
-
-/// The `FILTER` of `$share/GROUP/FILTER`.
-fn shared_filter(subscription: &str) -> Option<&str> {
-    let (_group, filter) = subscription.strip_prefix("$share/")?.split_once('/')?;
-    Some(filter)
 }
 
 /// Whether clients may not publish to the topic, whatever their ACLs.

@@ -86,6 +86,25 @@ impl Role {
         self.acls.iter().any(|acl| acl.acl_type == AclType::Replay)
     }
 
+    /// Whether the operator has compiled it. No other writer may use the prefix.
+    pub(crate) fn is_from_operator(&self) -> bool {
+        self.name.starts_with("k8s:")
+    }
+
+    /// The ACLs that the authoriser evaluates, with their positions.
+    ///
+    /// The operator repeats each subscription ACL below `$share/+/`, for Mosquitto and for brokers
+    /// before 0.3.0. Those copies only approximate their originals, so they are left out.
+    pub fn evaluated_acls(&self) -> impl Iterator<Item = (usize, &Acl)> {
+        let compiled = if self.is_from_operator() { &self.acls[..] } else { &[] };
+        let originals: HashSet<_> =
+            compiled.iter().map(|acl| (&*acl.topic, acl.priority, acl.allow)).collect();
+        self.acls.iter().enumerate().filter(move |(_, acl)| {
+            let filter = acl.topic.strip_prefix("$share/+/");
+            !filter.is_some_and(|filter| originals.contains(&(filter, acl.priority, acl.allow)))
+        })
+    }
+
     pub(super) fn normalise(&mut self) {
         for acl in &mut self.acls {
             acl.priority = clamp_priority(acl.priority.into());
@@ -164,6 +183,11 @@ impl AclType {
     /// Reads a name in any case, as Mosquitto does.
     pub fn parse(text: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.as_str().eq_ignore_ascii_case(text))
+    }
+
+    /// Whether it is about subscribing or unsubscribing.
+    pub(crate) const fn is_subscription(self) -> bool {
+        self.is_literal() || matches!(self, Self::SubscribePattern | Self::UnsubscribePattern)
     }
 
     /// Whether the topic is compared as a text, without wildcards and substitution.

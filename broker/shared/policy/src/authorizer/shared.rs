@@ -1,0 +1,43 @@
+//! Shared subscriptions. Pure.
+//!
+//! The ACLs for `FILTER` decide about `$share/GROUP/FILTER`. Mosquitto's formats also have *group
+//! ACLs*, whose topics begin with `$share`. These can deny a group, or allow a filter to a group only.
+
+use mqtt_protocol::topic::covers;
+
+use super::Action;
+use crate::record::Acl;
+
+/// The topic or filter that is authorised: that of a subscription has no `$share/GROUP/`.
+#[inline(always)]
+pub(super) fn real_filter(action: Action, topic: &str) -> &str {
+    match action {
+        Action::Publish | Action::Receive => topic,
+        Action::Subscribe | Action::Unsubscribe | Action::Replay => {
+            after_group(topic).unwrap_or(topic)
+        }
+    }
+}
+
+fn after_group(topic: &str) -> Option<&str> {
+    Some(topic.strip_prefix("$share/")?.split_once('/')?.1)
+}
+
+/// The filter that a group ACL is about; `None` for other ACLs.
+fn filter_of(acl: &Acl) -> Option<&str> {
+    after_group(&acl.topic).or((acl.topic == "$share/#").then_some("#"))
+}
+
+/// Whether a group ACL applies to filters that begin with `$`. A wildcard allows none of them.
+/// [MQTT-4.7.2-1]
+pub(super) fn reaches_dollar_filters(acl: &Acl) -> bool {
+    filter_of(acl).is_some_and(|filter| !acl.allow || filter.starts_with('$'))
+}
+
+/// Whether a group ACL allows nothing but what `denial` denies, so that it was meant as an exception.
+pub(super) fn is_exception(group: &Acl, denial: &Acl) -> bool {
+    match denial.acl_type.is_literal() {
+        true => group.acl_type.is_literal(),
+        false => filter_of(group).is_some_and(|filter| covers(&denial.topic, filter)),
+    }
+}

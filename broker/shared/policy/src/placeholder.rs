@@ -1,0 +1,137 @@
+//! Placeholders in ACL topics that the broker doesn't substitute. Pure.
+//!
+//! A Deny with one would deny nothing. Every reader of ACLs therefore refuses it, or reports it and
+//! enforces its [`widened`] form. The authoriser itself takes a stored topic as written: brokers of
+//! different versions must agree when they apply the log.
+
+use crate::record::{Acl, AclType, Substitution};
+
+/// Other brokers' spellings of `%u`: EMQX, HiveMQ, RabbitMQ, Solace.
+const USERNAMES: [&str; 4] = ["${username}", "${{username}}", "{username}", "$client-username"];
+/// Other brokers' spellings of `%c`: the same, and AWS IoT Core.
+const CLIENT_IDS: [&str; 5] =
+    ["${clientid}", "${{clientid}}", "{client_id}", "$client-id", "${iot:ClientId}"];
+/// The letters that follow `%` in VerneMQ and EMQX 4, and `%u` in the wrong case.
+const FOREIGN_LETTERS: &str = "mCdaU";
+/// Words that make a placeholder of `{WORD}`, `<WORD>` and `$WORD`, ignoring case, `-` and `_`.
+const WORDS: [&str; 5] = ["username", "user", "clientid", "clientusername", "vhost"];
+
+/// A level of an ACL's topic that looks like a placeholder, but would be compared as text.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Mistake {
+    /// It has another broker's syntax.
+    #[error(
+        "{0:?} has an unsupported placeholder; write a level %u for the username or %c for the \
+         client identifier"
+    )]
+    Foreign(String),
+    /// A Deny has `%u` or `%c` where they are plain text.
+    #[error("%u and %c are plain text in {0:?}; make them whole levels of a pattern")]
+    Misplaced(String),
+}
+
+impl Mistake {
+    /// The first mistake in a topic whose `%u` and `%c` are substituted as `names` says.
+    pub fn in_topic(topic: &str, allow: bool, names: Substitution) -> Option<Self> {
+        if let Some(level) = foreign(topic) {
+            return Some(Self::Foreign(level.to_owned()));
+        }
+        let is_text = |level: &&str| match names {
+            Substitution::Nowhere => true,
+            Substitution::WholeLevels => !matches!(*level, "%u" | "%c"),
+            Substitution::Anywhere => false,
+        };
+        let level = topic.split('/').filter(is_text).find(|level| has_percent(level, "uc"))?;
+        (!allow).then(|| Self::Misplaced(level.to_owned()))
+    }
+
+    /// The first mistake in an ACL of dynamic security or the admin API.
+    pub fn in_acl(acl: &Acl) -> Option<Self> {
+        let names = match acl.acl_type.is_literal() {
+            true => Substitution::Nowhere,
+            false => Substitution::WholeLevels,
+        };
+        Self::in_topic(&acl.topic, acl.allow, names)
+    }
+}
+
+/// The first level that has another broker's placeholder.
+pub fn foreign(topic: &str) -> Option<&str> {
+    topic.split('/').find(|level| is_foreign(level))
+}
+
+/// The topic with `%u` and `%c` for the levels that mean the same in another broker.
+pub fn translated(topic: &str) -> String {
+    map_levels(topic, |level| match level {
+        _ if USERNAMES.contains(&level) => "%u",
+        _ if CLIENT_IDS.contains(&level) => "%c",
+        _ => level,
+    })
+}
+
+/// The topic with `+` for each level that has another broker's placeholder.
+pub fn widened(topic: &str) -> String {
+    map_levels(topic, |level| if is_foreign(level) { "+" } else { level })
+}
+
+/// Makes a Deny with another broker's placeholder apply to any value of that level.
+pub fn widen_denial(acl: &mut Acl) {
+    if !acl.allow && foreign(&acl.topic).is_some() {
+        acl.topic = widened(&acl.topic);
+        acl.acl_type = match acl.acl_type {
+            AclType::SubscribeLiteral => AclType::SubscribePattern,
+            AclType::UnsubscribeLiteral => AclType::UnsubscribePattern,
+            other => other,
+        };
+    }
+}
+
+fn map_levels(topic: &str, map: fn(&str) -> &str) -> String {
+    topic.split('/').map(map).collect::<Vec<_>>().join("/")
+}
+
+fn is_foreign(level: &str) -> bool {
+    let is_word = |text: &str| WORDS.contains(&&*text.replace(['-', '_'], "").to_lowercase());
+    let mut enclosed = level.split(['{', '<']).skip(1).filter_map(|it| it.split_once(['}', '>']));
+    level.contains("${")
+        || level.contains("{{")
+        || has_percent(level, FOREIGN_LETTERS)
+        || enclosed.any(|(word, _)| is_word(word))
+        // `$user/…` is a plausible topic.
+        || level.strip_prefix('$').is_some_and(|word| word.len() > "user".len() && is_word(word))
+}
+
+/// Whether `%` and one of the letters end a word, unlike in `caf%c3%a9`.
+fn has_percent(level: &str, letters: &str) -> bool {
+    let mut rests =
+        level.split('%').skip(1).filter_map(|it| it.strip_prefix(|c| letters.contains(c)));
+    rests.any(|rest| !rest.starts_with(char::is_alphanumeric))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn placeholders_of_other_brokers_are_told_from_ordinary_levels() {
+        let others = "${cert_common_name} dev-${clientid} ${iot:Connection.Thing.ThingName} %m %C \
+                      %d-x {vhost} x-{clientId} {{name()}} <username> $username";
+        for level in others.split(' ').chain(USERNAMES).chain(CLIENT_IDS) {
+            let topic = format!("a/{level}/%u");
+            assert_eq!((foreign(&topic), &*widened(&topic)), (Some(level), "a/+/%u"));
+        }
+        for level in "%u %c caf%c3%a9 %C3%A9 50%max 5% $aws $state $user {3f2a-77} user".split(' ')
+        {
+            assert_eq!(Mistake::in_topic(level, false, Substitution::WholeLevels), None);
+        }
+    }
+
+    #[test]
+    fn a_denial_whose_name_stays_text_is_a_mistake() {
+        use Substitution::{Anywhere, Nowhere, WholeLevels};
+        for (topic, expected) in [("a/%u", [true, false, false]), ("dev-%c", [true, true, false])] {
+            let is_mistake = |names| Mistake::in_topic(topic, false, names).is_some();
+            assert_eq!([Nowhere, WholeLevels, Anywhere].map(is_mistake), expected, "{topic}");
+        }
+    }
+}
