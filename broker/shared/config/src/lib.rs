@@ -8,6 +8,7 @@
 //! the engine. A table has a `Raw` form only where its meaning depends on other tables.
 
 mod authentication;
+mod certificate_identity;
 mod config;
 mod console;
 mod console_oidc;
@@ -65,6 +66,7 @@ pub use authentication::{
     LdapFlavor, LdapSource, RawSource, RedisLayout, RedisSource, SOURCES_MAX, SaltEncoding, Source,
     SourceKind, SqlSource, TokenFrom,
 };
+pub use certificate_identity::{CertificateField, CertificateIdentity};
 pub use config::{
     Cluster, ClusterTlsPaths, Config, Durability, PartitionPolicy, PeerTlsPaths, Peers,
 };

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ListenerLimits, ListenerMqtt, PolicyPaths, TlsPaths};
+use crate::{CertificateIdentity, ListenerLimits, ListenerMqtt, PolicyPaths, TlsPaths};
 
 /// A place where clients connect.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,6 +37,12 @@ pub struct Listener {
     pub http_publish: bool,
     /// What in a certificate is the user name.
     pub certificate_username: CertificateUsername,
+    /// Overrides `certificate_username`.
+    pub certificate_identity: Option<CertificateIdentity>,
+    /// The most plaintext in a TLS record that the broker sends; `None`: the limit of TLS.
+    pub tls_record_bytes_max: Option<u32>,
+    /// Whether TLS session tickets are issued and accepted.
+    pub tls_session_tickets: bool,
     /// Files of its own; `None`: those of all.
     pub tls: Option<TlsPaths>,
     /// Users and rights of its own; `None`: those of all.
@@ -82,7 +88,7 @@ impl ProtocolVersion {
 )]
 #[serde(rename_all = "snake_case")]
 pub enum CertificateUsername {
-    /// The common name of the subject.
+    /// The first Common Name of the subject.
     #[default]
     CommonName,
     /// The subject as RFC 2253 writes it: `CN=pump,OU=field,O=Works`.

@@ -16,6 +16,18 @@ pub enum ListenerError {
         /// Its protocol.
         protocol: &'static str,
     },
+    /// TLS settings on a listener without TLS.
+    #[error(
+        "sets the TLS record size or session tickets, but has no TLS: use protocol \"mqtts\", \
+         \"wss\" or \"https\", or remove those settings"
+    )]
+    SettingsWithoutTls,
+    /// `certificate_identity` is invalid, or would have no effect.
+    #[error("has certificate_identity: {advice}")]
+    CertificateIdentity {
+        /// What to change.
+        advice: &'static str,
+    },
     /// Files that nothing would serve.
     #[error(
         "has http_dir and protocol {protocol:?}: use protocol \"http\" or \"https\", or remove it"

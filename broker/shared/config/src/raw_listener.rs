@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::raw::is_default;
 use crate::{
-    Authentication, CertificateUsername, ClientCertificates, ListenerLimits, ListenerMqtt,
-    PolicyPaths, Protocol, TlsPaths,
+    Authentication, CertificateIdentity, CertificateUsername, ClientCertificates, ListenerLimits,
+    ListenerMqtt, PolicyPaths, Protocol, TlsPaths,
 };
 
 /// One of `[[listeners]]`.
@@ -67,6 +67,16 @@ pub struct RawListener {
     /// its whole subject.
     #[serde(default, skip_serializing_if = "is_default")]
     pub certificate_username: CertificateUsername,
+    /// Takes the user name from a Subject Alternative Name, or from one of several Common Names.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub certificate_identity: Option<CertificateIdentity>,
+    /// The most plaintext in a TLS record that the broker sends, from 512 to 16,384 bytes (default).
+    /// A client can ask for less.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tls_record_bytes_max: Option<u32>,
+    /// Whether TLS session tickets are issued and accepted. Default: `true`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tls_session_tickets: Option<bool>,
     /// Must be `true` on a listener without TLS: passwords and messages cross the network readable.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub acknowledge_plaintext: bool,

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use crate::validate::{label, named};
+use crate::validate::{label, named, range};
 use crate::{
     Authentication, Bind, CertificateUsername, ClientCertificates, ConfigError, KeyPath, Listener,
     ListenerError, ListenerPolicy, Protocol, RawConfig, RawListener, Step,
@@ -53,6 +53,9 @@ fn listener(raw: &RawListener, config: &RawConfig) -> Result<Listener, ConfigErr
     raw.policy.iter().try_for_each(|policy| policy.validate(at.join("policy")))?;
     raw.mqtt.validate(name, &at)?;
     raw.limits.validate(&at)?;
+    if let Some(bytes) = raw.tls_record_bytes_max {
+        range(at.join("tls_record_bytes_max"), bytes, 512, 16_384)?;
+    }
     Ok(Listener {
         name: name.clone(),
         protocol: raw.protocol,
@@ -67,6 +70,9 @@ fn listener(raw: &RawListener, config: &RawConfig) -> Result<Listener, ConfigErr
         http_dir: raw.http_dir.clone(),
         http_publish: raw.http_publish,
         certificate_username: raw.certificate_username,
+        certificate_identity: raw.certificate_identity.clone(),
+        tls_record_bytes_max: raw.tls_record_bytes_max,
+        tls_session_tickets: raw.tls_session_tickets.unwrap_or(true),
         tls,
         policy: raw.policy.clone().map(|paths| ListenerPolicy { realm: name[..].into(), paths }),
         mqtt: raw.mqtt.clone(),
@@ -99,7 +105,13 @@ fn authentication(raw: &RawListener, is_alone: bool) -> Result<Vec<Authenticatio
     if raw.proxy_tls && (!raw.proxy_protocol || raw.protocol.is_tls() || names_subject) {
         return Err(ListenerError::ProxyTls);
     }
-    Ok(authentication)
+    let advice = raw.certificate_identity.as_ref().and_then(|identity| {
+        match raw.protocol.is_tls() && authentication.contains(&Authentication::X509) {
+            true => identity.advice(raw.certificate_username),
+            false => Some("use a protocol with TLS and authentication \"x509\", or remove it"),
+        }
+    });
+    advice.map_or(Ok(authentication), |advice| Err(ListenerError::CertificateIdentity { advice }))
 }
 
 /// Keys that only some listeners may have.
@@ -123,6 +135,10 @@ fn own_keys(raw: &RawListener, is_alone: bool) -> Result<(), ListenerError> {
     }
     if raw.tls.is_some() && !raw.protocol.is_tls() {
         return Err(ListenerError::FilesWithoutTls { protocol });
+    }
+    let has_tls_settings = raw.tls_record_bytes_max.is_some() || raw.tls_session_tickets.is_some();
+    if has_tls_settings && !raw.protocol.is_tls() {
+        return Err(ListenerError::SettingsWithoutTls);
     }
     if raw.policy.is_some() && !is_alone {
         return Err(ListenerError::PolicyInCluster);

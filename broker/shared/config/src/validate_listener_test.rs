@@ -116,3 +116,19 @@ fn what_can_not_be_meant_is_refused_with_what_to_write() {
     let error = listener_error(&format!("[policy]\n{PLAIN}certificate_username = 'subject'\n"));
     assert!(matches!(error, ListenerError::SubjectWithoutX509), "{error}");
 }
+
+#[test]
+fn a_tls_setting_that_would_not_take_effect_is_refused() {
+    let by_dns = "certificate_identity.field = 'dns'\n";
+    for (listener, advice) in [
+        (format!("{PLAIN}tls_session_tickets = false"), "has no TLS"),
+        (format!("{PLAIN}tls_record_bytes_max = 512"), "has no TLS"),
+        (format!("{SECURE}tls_record_bytes_max = 511\n{FILES}"), "tls_record_bytes_max is 511"),
+        (format!("{PLAIN}{by_dns}"), "use a protocol with TLS"),
+        (format!("{SECURE}{by_dns}certificate_username = 'subject'\n{FILES}"), "remove one"),
+        (format!("{SECURE}{by_dns}certificate_identity.pattern = '*.*'\n{FILES}"), "one *"),
+    ] {
+        let error = refused(&format!("[policy]\n{listener}")).to_string();
+        assert!(error.contains(advice), "{error}");
+    }
+}

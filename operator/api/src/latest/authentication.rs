@@ -122,6 +122,9 @@ pub struct CertificateSource {
     /// The part of the certificate that is the user name.
     #[serde(default)]
     pub username_from: UsernameFrom,
+    /// Takes the user name from a Subject Alternative Name, or from one of several Common Names.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub identity: Option<CertificateIdentity>,
     /// Groups that every holder of a certificate has, beside the source's `groups`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "schema::outside_groups")]
@@ -130,4 +133,35 @@ pub struct CertificateSource {
     /// those users, each with its own key, and no other holder of a certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub issuer_ref: Option<crate::IssuerRef>,
+}
+
+/// Selects the user name among the names of a client certificate.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CertificateIdentity {
+    /// The kind of name. If the certificate has several, the first that matches `pattern` is used.
+    pub field: CertificateField,
+    /// The form of the name, with one `*` for the part that becomes the user name, such as
+    /// `spiffe://example.org/device/*`; default: `*`, the whole name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 2048))]
+    pub pattern: Option<String>,
+}
+
+/// A kind of name in a certificate.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum CertificateField {
+    /// A Common Name of the subject.
+    #[default]
+    CommonName,
+    /// The same, starting with the last, which is the most specific in Active Directory.
+    LastCommonName,
+    /// A DNS name in the Subject Alternative Name, in lower case.
+    #[serde(rename = "DNS")]
+    Dns,
+    /// A URI in the Subject Alternative Name, such as a SPIFFE ID.
+    #[serde(rename = "URI")]
+    Uri,
+    /// An email address in the Subject Alternative Name, with its domain in lower case.
+    Email,
 }

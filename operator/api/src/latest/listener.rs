@@ -50,6 +50,13 @@ pub struct Listener {
     /// Whether clients are asked for a certificate; default: optional where it is encrypted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_certificates: Option<ClientCertificates>,
+    /// The most plaintext in a TLS record that a broker sends, in bytes; default: 16384. A client can ask for less.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 512, max = 16_384))]
+    pub tls_record_bytes_max: Option<u32>,
+    /// Whether TLS session tickets are issued and accepted; default: true.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tls_session_tickets: Option<bool>,
     /// Must be true for a listener that is not encrypted.
     #[serde(default)]
     pub acknowledge_plaintext: bool,
@@ -77,6 +84,8 @@ impl Listener {
             port,
             authentication: None,
             client_certificates: None,
+            tls_record_bytes_max: None,
+            tls_session_tickets: None,
             acknowledge_plaintext: false,
             service,
             limits: ListenerLimits::default(),

@@ -9,7 +9,9 @@ mod cluster;
 mod console;
 mod listener;
 
-pub use authentication::{CertificateSource, IdentitySource};
+pub use authentication::{
+    CertificateField, CertificateIdentity, CertificateSource, IdentitySource,
+};
 pub use cluster::{MqttCluster, MqttClusterSpec};
 pub use console::{Console, ConsoleOidc};
 pub use listener::Listener;

@@ -33,10 +33,11 @@ pub(super) fn check(cluster: &ValidatedCluster) -> Vec<Problem> {
         }
         if let Some(spec) = source.certificates.as_ref().filter(|spec| spec.issuer_ref.is_some())
             && (spec.username_from != api::UsernameFrom::CommonName
+                || spec.identity.is_some()
                 || groups(source).next().is_some())
         {
             note(
-                "with issuerRef it admits only MqttUsers: leave groups and usernameFrom out".into(),
+                "with issuerRef it admits only MqttUsers: leave identity, groups and usernameFrom out".into(),
             );
         }
         if let Some(group) = groups(source).find(|group| group.starts_with('$')) {
@@ -295,6 +296,18 @@ fn certificates(
             api::UsernameFrom::CommonName => config::CertificateUsername::CommonName,
             api::UsernameFrom::Subject => config::CertificateUsername::Subject,
         },
+        identity: spec.identity.as_ref().map(|identity| config::CertificateIdentity {
+            field: match identity.field {
+                latest::CertificateField::CommonName => config::CertificateField::CommonName,
+                latest::CertificateField::LastCommonName => {
+                    config::CertificateField::LastCommonName
+                }
+                latest::CertificateField::Dns => config::CertificateField::Dns,
+                latest::CertificateField::Uri => config::CertificateField::Uri,
+                latest::CertificateField::Email => config::CertificateField::Email,
+            },
+            pattern: identity.pattern.clone(),
+        }),
         pinned_only: spec.issuer_ref.is_some(),
     }
 }

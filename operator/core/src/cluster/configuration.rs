@@ -236,6 +236,10 @@ fn raw_listener(listener: &latest::Listener, placement: &Placement) -> RawListen
         }),
         websocket_origins: Vec::new(),
         certificate_username: Default::default(),
+        certificate_identity: None,
+        tls_record_bytes_max: listener.tls_record_bytes_max,
+        // Older brokers don't know the key, so its default is left out.
+        tls_session_tickets: listener.tls_session_tickets.filter(|is_on| !is_on),
         tls: None,
         policy: None,
         mqtt: Default::default(),

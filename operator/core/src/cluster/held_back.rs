@@ -11,6 +11,9 @@ pub(crate) const REMOVE_CAP: &str =
 /// Brokers take messages by HTTP from this feature level on.
 const HTTP_LEVEL: u32 = 8;
 
+/// Brokers know a listener's TLS settings and `certificates.identity` from this feature level on.
+const DEVICE_TLS_LEVEL: u32 = 9;
+
 impl ValidatedCluster {
     /// The brokers don't raise the feature level above this.
     pub(crate) fn level_cap(&self) -> Option<u32> {
@@ -42,8 +45,35 @@ impl ValidatedCluster {
         let certificates = self.hold_back_certificates(history);
         let console = self.hold_back_console(history);
         let level_4 = self.hold_back_level_4(history);
+        let device_tls = self.hold_back_device_tls(history);
         let http = self.hold_back_http(history);
-        level_4.or(enrolment).or(certificates).or(checks).or(console).or(http)
+        level_4.or(enrolment).or(certificates).or(checks).or(console).or(http).or(device_tls)
+    }
+
+    /// An identity provider waits as a whole: without `identity` it would admit more certificates,
+    /// under other names. So do later providers with its CA, which would get its clients.
+    fn hold_back_device_tls(&mut self, history: &History) -> Option<Problem> {
+        let listeners = || self.listeners.iter();
+        let mut providers = self.authentication.iter().filter_map(|it| it.certificates.as_ref());
+        let fields = [
+            ("tlsRecordBytesMax", listeners().any(|it| it.tls_record_bytes_max.is_some())),
+            ("tlsSessionTickets", listeners().any(|it| it.tls_session_tickets == Some(false))),
+            ("certificates.identity", providers.any(|it| it.identity.is_some())),
+        ];
+        let used: Vec<&str> = fields.iter().filter(|field| field.1).map(|field| field.0).collect();
+        let problem =
+            self.too_old(history, DEVICE_TLS_LEVEL, &used).filter(|_| !used.is_empty())?;
+        for listener in &mut self.listeners {
+            (listener.tls_record_bytes_max, listener.tls_session_tickets) = (None, None);
+        }
+        let mut waiting = Vec::new();
+        self.authentication.retain(|provider| {
+            provider.certificates.as_ref().is_none_or(|spec| {
+                waiting.extend(spec.identity.as_ref().map(|_| spec.ca_secret_ref.clone()));
+                !waiting.contains(&spec.ca_secret_ref)
+            })
+        });
+        Some(problem)
     }
 
     /// The listeners stay if no broker could start without them.

@@ -31,6 +31,8 @@ pub mod volumes;
 #[cfg(test)]
 mod authentication_test;
 #[cfg(test)]
+mod device_tls_test;
+#[cfg(test)]
 pub(crate) mod fixture;
 #[cfg(test)]
 mod revocation_checks_test;

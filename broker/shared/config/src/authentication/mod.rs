@@ -142,6 +142,9 @@ pub struct CertificateSource {
     /// The part of the certificate that is the user name.
     #[serde(skip_serializing_if = "is_default")]
     pub username_from: CertificateUsername,
+    /// Takes the user name from a Subject Alternative Name, or from one of several Common Names.
+    #[serde(skip_serializing_if = "is_default")]
+    pub identity: Option<crate::CertificateIdentity>,
     /// Whether the CA admits no outside users, but only own users whose record pins the certificate's key.
     #[serde(skip_serializing_if = "is_default")]
     pub pinned_only: bool,

@@ -127,6 +127,8 @@ impl Table {
                 file.superuser.iter().try_for_each(|http| self.inner("superuser").http(http))
             }
             SourceKind::Certificates(ca) => {
+                let advice = ca.identity.as_ref().and_then(|it| it.advice(ca.username_from));
+                self.need(advice.is_none(), "identity", advice.unwrap_or_default())?;
                 ca.revocation.check(&self.inner("revocation"), ca.crl_file.is_some())?;
                 self.need(!ca.ca_file.as_os_str().is_empty(), "ca_file", "name the CA's PEM file")
             }
