@@ -23,7 +23,7 @@ use broker_cluster::records::Records;
 use broker_cluster::threads::Gate;
 use broker_process::telemetry::LineLimit;
 use broker_tls::enrolment::{Anchors, out_of_date};
-use broker_tls::{TlsStore, common_name};
+use broker_tls::{TlsStore, client_name};
 
 static REFUSALS: LineLimit = LineLimit::new("more enrolments were refused");
 
@@ -178,9 +178,9 @@ impl Desk {
         if KeyId::of_certificate(leaf).is_some_and(|key| listed.has_key(key)) {
             return refused("has a revoked key");
         }
-        match common_name(leaf) {
+        match client_name(leaf) {
             Some(name) => Ok(kind(name)),
-            None => refused("has no single common name"),
+            None => refused("has no usable common name"),
         }
     }
 }
@@ -234,7 +234,7 @@ pub(super) fn note_refusal(peer: &Peer, refusal: &Refusal) {
         _ => report.refused += 1,
     });
     if REFUSALS.allows_one() {
-        let certificate = peer.chain.first().and_then(common_name);
+        let certificate = peer.chain.first().and_then(client_name);
         let (address, certificate) = (peer.address, certificate.as_deref());
         tracing::warn!(%address, certificate, reason = %refusal, "an enrolment is refused");
     }

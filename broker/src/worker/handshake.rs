@@ -86,7 +86,8 @@ async fn secure(
     let (TlsStream { stream, tls }, websocket) = upgrade(worker, secured, listener).await?;
     let certificate =
         tls.state().peer_certificates().and_then(<[_]>::first).filter(|_| issuers.is_own);
-    let certificate_name = certificate.and_then(|own| username(listener.certificate_username, own));
+    let (part, identity) = (listener.certificate_username, listener.certificate_identity.as_ref());
+    let certificate_name = certificate.and_then(|own| username(part, identity, own));
     let certificate_valid_from = certificate.map_or(0, valid_from);
     let origin =
         ConnectionOrigin { certificate_name, certificate_valid_from, ..Default::default() };

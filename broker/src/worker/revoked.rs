@@ -14,7 +14,7 @@ use super::socket::Phase;
 use super::state::Worker;
 use super::transport::Transport;
 use broker_process::telemetry::LineLimit;
-use broker_tls::common_name;
+use broker_tls::client_name;
 
 /// Sockets looked at in one slice: about a millisecond if all have certificates.
 const SLICE: usize = 512;
@@ -94,7 +94,7 @@ impl Worker {
 
 fn tell(chain: &[CertificateDer<'_>], what: &str) {
     if LINES.allows_one() {
-        let name = chain.first().and_then(common_name);
+        let name = chain.first().and_then(client_name);
         let leaf =
             chain.first().and_then(|der| Revocation::of_certificate(der, Reason::Unspecified).ok());
         let serial = leaf.map(|leaf| leaf.serial.to_string());

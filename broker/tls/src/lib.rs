@@ -39,7 +39,7 @@ mod own_test;
 #[cfg(test)]
 mod store_test;
 
-pub use broker_certificates::name::{common_name, subject_name};
+pub use broker_certificates::name::{client_name, common_name, subject_name};
 pub use checks::start as start_revocation_checks;
 pub use clock::TlsClock;
 pub use error::TlsError;

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex};
 use arc_swap::ArcSwap;
 use broker_admin_api::ReloadError;
 use broker_certificates::Facts;
+use broker_certificates::name::name_of;
 use broker_config::{Authentication, CertificateSource, Config, SourceKind};
 use broker_policy::Digest;
 use rustls::pki_types::CertificateDer;
@@ -138,6 +139,27 @@ impl OutsideCa {
         }
     }
 
+    /// Why [`Self::certify`] has refused a chain; `None` if this CA doesn't vouch for it.
+    pub(super) fn refusal(
+        &self,
+        listener: u8,
+        chain: &[CertificateDer<'_>],
+        now: i64,
+    ) -> Option<String> {
+        let leaf = chain.first().filter(|_| self.trusted.load().accepts(chain, now))?;
+        let (subject, provider) = (name_of(leaf), &self.files.name);
+        Some(match self.files.listeners.contains(&listener) {
+            true => format!(
+                "the client certificate \"{subject}\" holds no user name for the identity provider \
+                 {provider}: compare its names with the provider's identity.field and identity.pattern"
+            ),
+            false => format!(
+                "the client certificate \"{subject}\" belongs to the identity provider {provider}, which \
+                 this listener does not ask: allow x509, and check the provider's listeners"
+            ),
+        })
+    }
+
     /// The certificate as a login, if this authority vouches for it on this listener.
     pub(super) fn certify(
         self: &Arc<Self>,
@@ -148,8 +170,9 @@ impl OutsideCa {
         let leaf = chain
             .first()
             .filter(|_| self.files.listeners.contains(&listener) && trusted.accepts(chain, now))?;
+        let source = &self.files.source;
         Some(Box::new(OutsideCertificate {
-            name: username(self.files.source.username_from, leaf)?,
+            name: username(source.username_from, source.identity.as_ref(), leaf)?,
             expires_at: Facts::of(leaf).and_then(|facts| u64::try_from(facts.not_after + 1).ok()),
             authority: Arc::clone(self),
             verified_by: trusted,

@@ -199,10 +199,10 @@ impl TlsStore {
         let is_own = self.in_use(listener).trusts(chain, self.surroundings.now());
         let outside = self.outside.iter().find_map(|authority| authority.certify(listener, chain));
         if !is_own && outside.is_none() {
-            return Err(std::io::Error::other(
-                "the client certificate is no longer valid, holds no user name, or belongs to a source that \
-                 this listener does not ask",
-            ));
+            let now = self.surroundings.now();
+            let reason = self.outside.iter().find_map(|ca| ca.refusal(listener, chain, now));
+            let reason = reason.as_deref().unwrap_or("the client certificate is no longer valid");
+            return Err(std::io::Error::other(reason));
         }
         Ok(Issuers { is_own, outside })
     }

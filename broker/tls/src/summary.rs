@@ -61,12 +61,24 @@ impl<'a> Glance<'a> {
     /// Whether a value in one of its names, or its serial number, holds this text.
     #[must_use]
     pub fn has(&self, text: &str) -> bool {
-        let is_in = |name: &&[u8]| name.windows(text.len()).any(|part| part == text.as_bytes());
+        let is_in = |name: &&[u8]| {
+            name.windows(text.len()).any(|part| part == text.as_bytes())
+                || !text.is_ascii() && has_characters(name, text, 1)
+                || name.contains(&0x1E) && has_characters(name, text, 2)
+                || name.contains(&0x1C) && has_characters(name, text, 4)
+        };
         let is_number = || text.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b':');
         text.is_empty()
             || self.names.iter().any(is_in)
             || is_number() && hexadecimal(self.serial).contains(&serial_digits(text))
     }
+}
+
+/// Searches characters of `width` bytes: T61String, BMPString (tag 0x1E) or UniversalString (0x1C).
+fn has_characters(name: &[u8], text: &str, width: usize) -> bool {
+    let number = |unit: &[u8]| unit.iter().fold(0, |all, byte| all << 8 | u32::from(*byte));
+    let mut parts = name.windows(text.chars().count() * width);
+    parts.any(|part| part.chunks(width).map(number).eq(text.chars().map(u32::from)))
 }
 
 impl<'a> From<&'a Facts> for Glance<'a> {

@@ -14,7 +14,8 @@ mod wait;
 
 pub use openssl::Openssl;
 pub use optional::{
-    has, has_rust_for_wasm, is_all_required, kubeconfig, left_out, previous, program, tool,
+    has, has_library, has_rust_for_wasm, is_all_required, kubeconfig, left_out, previous, program,
+    tool,
 };
 pub use ports::{free_address, free_port, free_ports};
 pub use process::{Process, broker_command, signal};

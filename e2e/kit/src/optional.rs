@@ -78,6 +78,16 @@ pub fn has(programs: &[&str]) -> bool {
     programs.iter().filter(|name| program(name).is_none()).count() == 0
 }
 
+/// Whether the C compiler can link with `-lNAME`. If it can't, the test is [`left_out`].
+#[must_use]
+pub fn has_library(name: &str) -> bool {
+    let mut cc = std::process::Command::new("cc");
+    cc.arg(format!("-print-file-name=lib{name}.so"));
+    let file = cc.output().ok().and_then(|output| String::from_utf8(output.stdout).ok());
+    let file = file.map(|line| PathBuf::from(line.trim())).filter(|file| file.is_file());
+    or_left_out(file, &format!("apt install lib{name}-dev")).is_some()
+}
+
 /// Whether Rust can build extensions. If it can't, the test is [`left_out`].
 #[must_use]
 pub fn has_rust_for_wasm() -> bool {

@@ -8,7 +8,7 @@ use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::FromDer as _;
 
 use crate::fault::Fault;
-use crate::name::common_name;
+use crate::name::common_names;
 
 /// The DNS names of its subjectAltName, in lower case.
 #[must_use]
@@ -54,11 +54,8 @@ pub(crate) fn check_host(
     takes_common_name: bool,
 ) -> Result<(), Fault> {
     let (mut dns, mut addresses) = (dns_names(certificate), names(certificate, address));
-    if takes_common_name
-        && dns.is_empty()
-        && addresses.is_empty()
-        && let Some(name) = common_name(certificate)
-    {
+    let falls_back = takes_common_name && dns.is_empty() && addresses.is_empty();
+    for name in common_names(certificate).into_iter().flatten().filter(|_| falls_back) {
         match name.parse::<IpAddr>() {
             Ok(address) => addresses.push(address.to_string()),
             Err(_) => dns.push(name.to_ascii_lowercase()),
@@ -81,7 +78,9 @@ fn address(name: &GeneralName<'_>) -> Option<String> {
     address.ok().map(|address| address.to_string())
 }
 
-fn names(
+/// The entries of its subjectAltName that `text` selects, in order.
+#[must_use]
+pub fn names(
     certificate: &CertificateDer<'_>,
     text: fn(&GeneralName<'_>) -> Option<String>,
 ) -> Vec<String> {

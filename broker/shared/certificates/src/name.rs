@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use rustls::pki_types::CertificateDer;
-use x509_parser::asn1_rs::Tag;
+use x509_parser::asn1_rs::{Tag, ToDer as _};
 use x509_parser::prelude::{AttributeTypeAndValue, FromDer as _, X509Certificate, X509Name};
 
 /// Longest name in a message, in characters.
@@ -26,6 +26,7 @@ pub fn text<'a>(attribute: &AttributeTypeAndValue<'a>) -> Option<Cow<'a, str>> {
     let decoded: Option<String> = match value.tag() {
         // OpenSSL reads and writes T61String as Latin-1.
         Tag::T61String | Tag::VisibleString => characters(1),
+        Tag::PrintableString | Tag::Ia5String if attribute.as_str().is_err() => characters(1),
         Tag::BmpString => characters(2),
         Tag::UniversalString => characters(4),
         _ => return attribute.as_str().ok().map(Cow::Borrowed),
@@ -68,82 +69,90 @@ pub fn name_of(certificate: &CertificateDer<'_>) -> String {
 
 const UNREADABLE: &str = "(it can't be read)";
 
-/// The common name of a certificate's subject: the user name of a client that presents it.
-///
-/// `None` when there is none, when there are several (which is meant?), when it is empty or too
-/// long, or when it is no text that a user name may be.
+/// The Common Names of a certificate's subject, in order. `None` stands for one that is empty, too
+/// long, or not printable text.
 #[must_use]
-pub fn common_name(certificate: &CertificateDer<'_>) -> Option<Arc<str>> {
-    let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
-    let mut names = certificate.subject().iter_common_name();
-    let name = text(names.next()?)?;
-    let is_usable = names.next().is_none()
-        && !name.is_empty()
-        && name.len() <= COMMON_NAME_BYTES_MAX
-        && !name.chars().any(char::is_control);
-    is_usable.then(|| Arc::from(name))
+pub fn common_names(certificate: &CertificateDer<'_>) -> Vec<Option<Arc<str>>> {
+    let Ok((_, certificate)) = X509Certificate::from_der(certificate) else { return Vec::new() };
+    let is_usable = |name: &Cow<'_, str>| {
+        (1..=COMMON_NAME_BYTES_MAX).contains(&name.len()) && !name.contains(char::is_control)
+    };
+    let names = certificate.subject().iter_common_name();
+    names.map(|name| text(name).filter(is_usable).map(Arc::from)).collect()
 }
 
-/// The subject of a certificate as RFC 2253 writes it, last part first, which is how Mosquitto names a
-/// client by it: `CN=pump,OU=field,O=Works`.
-///
-/// `None` when a part is of a kind without a short name here, or no text, or when the whole is empty or
-/// too long.
+/// The first of the [`common_names`], which is how Mosquitto names a client.
+#[must_use]
+pub fn client_name(certificate: &CertificateDer<'_>) -> Option<Arc<str>> {
+    common_names(certificate).into_iter().next()?
+}
+
+/// The only one of the [`common_names`]; `None` if there are several. Brokers and administrators
+/// need an unambiguous name.
+#[must_use]
+pub fn common_name(certificate: &CertificateDer<'_>) -> Option<Arc<str>> {
+    let [name] = <[_; 1]>::try_from(common_names(certificate)).ok()?;
+    name
+}
+
+/// The subject of a certificate as RFC 2253 writes it, last attribute first, which is how Mosquitto
+/// names a client by it: `CN=pump,OU=field,O=Works`. `None` if it is empty or too long.
 #[must_use]
 pub fn subject_name(certificate: &CertificateDer<'_>) -> Option<Arc<str>> {
     let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
-    let parts: Vec<_> = certificate.subject().iter_rdn().collect();
-    let mut name = String::new();
-    for (at, part) in parts.into_iter().rev().enumerate() {
-        for (nth, attribute) in part.iter().enumerate() {
-            match (at, nth) {
-                (0, 0) => {}
-                (_, 0) => name.push(','),
-                _ => name.push('+'),
-            }
-            name.push_str(short_name(&attribute.attr_type().to_id_string())?);
-            name.push('=');
-            escape(&text(attribute)?, &mut name);
-        }
+    let mut parts = Vec::new();
+    for part in certificate.subject().iter_rdn() {
+        let mut attributes = part.iter().map(rfc_2253).collect::<Option<Vec<_>>>()?;
+        attributes.reverse();
+        parts.push(attributes.join("+"));
     }
-    let is_usable = !name.is_empty() && name.len() <= SUBJECT_BYTES_MAX;
-    is_usable.then(|| Arc::from(name))
+    parts.reverse();
+    let name = parts.join(",");
+    (1..=SUBJECT_BYTES_MAX).contains(&name.len()).then(|| Arc::from(name))
+}
+
+/// A value that is not text, or has an unknown type, is written as DER in hexadecimal.
+/// Spec: RFC 2253 section 2.4.
+fn rfc_2253(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
+    let id = attribute.attr_type().to_id_string();
+    let short = short_name(&id);
+    let mut written = format!("{}=", short.unwrap_or(&id));
+    if let Some(value) = short.and(text(attribute)) {
+        escape(&value, &mut written);
+    } else {
+        let der = attribute.attr_value().to_der_vec().ok()?;
+        written.push('#');
+        written.extend(der.iter().map(|byte| format!("{byte:02X}")));
+    }
+    Some(written)
 }
 
 /// Longest subject that is a user name, in bytes.
 const SUBJECT_BYTES_MAX: usize = 4 * 1024;
 
 fn short_name(id: &str) -> Option<&'static str> {
-    SHORT_NAMES.iter().find(|(known, _)| *known == id).map(|(_, short)| *short)
+    let (parent, number) = id.rsplit_once('.')?;
+    let (_, names) = SHORT_NAMES.iter().find(|(known, _)| *known == parent)?;
+    names.split(' ').find_map(|entry| entry.strip_prefix(number)?.strip_prefix('='))
 }
 
-/// Kinds of parts of a name, as OpenSSL calls them.
-const SHORT_NAMES: [(&str, &str); 25] = [
-    ("2.5.4.3", "CN"),
-    ("2.5.4.4", "SN"),
-    ("2.5.4.5", "serialNumber"),
-    ("2.5.4.6", "C"),
-    ("2.5.4.7", "L"),
-    ("2.5.4.8", "ST"),
-    ("2.5.4.9", "street"),
-    ("2.5.4.10", "O"),
-    ("2.5.4.11", "OU"),
-    ("2.5.4.12", "title"),
-    ("2.5.4.13", "description"),
-    ("2.5.4.15", "businessCategory"),
-    ("2.5.4.17", "postalCode"),
-    ("2.5.4.41", "name"),
-    ("2.5.4.42", "GN"),
-    ("2.5.4.43", "initials"),
-    ("2.5.4.44", "generationQualifier"),
-    ("2.5.4.46", "dnQualifier"),
-    ("2.5.4.65", "pseudonym"),
-    ("2.5.4.97", "organizationIdentifier"),
-    ("0.9.2342.19200300.100.1.1", "UID"),
-    ("0.9.2342.19200300.100.1.25", "DC"),
-    ("1.2.840.113549.1.9.1", "emailAddress"),
-    ("1.2.840.113549.1.9.2", "unstructuredName"),
-    ("1.2.840.113549.1.9.8", "unstructuredAddress"),
+/// OpenSSL's names of attribute types: a parent OID, and `number=name` for each type below it.
+pub(crate) const SHORT_NAMES: [(&str, &str); 4] = [
+    (
+        "2.5.4",
+        "3=CN 4=SN 5=serialNumber 6=C 7=L 8=ST 9=street 10=O 11=OU 12=title 13=description \
+         15=businessCategory 16=postalAddress 17=postalCode 18=postOfficeBox \
+         19=physicalDeliveryOfficeName 20=telephoneNumber 23=facsimileTelephoneNumber \
+         26=registeredAddress 32=owner 41=name 42=GN 43=initials 44=generationQualifier \
+         45=x500UniqueIdentifier 46=dnQualifier 51=houseIdentifier 54=dmdName 65=pseudonym 72=role \
+         97=organizationIdentifier 100=dnsName",
+    ),
+    (
+        "0.9.2342.19200300.100.1",
+        "1=UID 3=mail 4=info 6=roomNumber 8=userClass 9=host 25=DC 44=uid 48=buildingName",
+    ),
+    ("1.2.840.113549.1.9", "1=emailAddress 2=unstructuredName 8=unstructuredAddress"),
+    ("1.3.6.1.4.1.311.60.2.1", "1=jurisdictionL 2=jurisdictionST 3=jurisdictionC"),
 ];
 
 /// As OpenSSL does it: what RFC 2253 gives a meaning is escaped, and each byte that is no printable

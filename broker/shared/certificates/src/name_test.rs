@@ -3,7 +3,7 @@
 use x509_parser::prelude::{AttributeTypeAndValue, FromDer as _};
 
 use crate::der::element;
-use crate::name::{common_name, name_of, subject_name, text};
+use crate::name::{SHORT_NAMES, client_name, common_name, name_of, subject_name, text};
 use crate::trust_test::Files;
 
 #[test]
@@ -33,6 +33,9 @@ fn a_value_is_text_only_if_all_of_it_is() {
     let (bmp, universal, visible, octets) = (0x1E, 0x1C, 0x1A, 0x04);
     for (tag, value, expected) in [
         (universal, &[0, 0, 0, b'a', 0, 1, 0xF6, 0][..], Some("a\u{1f600}")),
+        (0x13, b"pump_7@a&b", Some("pump_7@a&b")),
+        (0x16, b"S\xFCd", Some("Süd")),
+        (0x12, b"17", Some("17")),
         (visible, b"pump", Some("pump")),
         (universal, &[0, 0x11, 0, 0], None),
         (bmp, &[0, b'a', b'b'], None),
@@ -42,5 +45,36 @@ fn a_value_is_text_only_if_all_of_it_is() {
         let der = element(0x30, &[element(6, &[85, 4, 3]), element(tag, value)].concat());
         let (_, attribute) = AttributeTypeAndValue::from_der(&der).unwrap();
         assert_eq!(text(&attribute).as_deref(), expected, "{tag}: {value:?}");
+    }
+}
+
+#[test]
+fn every_form_of_subject_is_written_as_openssl_writes_it() {
+    if !test_kit::has(&["openssl"]) {
+        return;
+    }
+    let types = SHORT_NAMES.iter().flat_map(|(_, names)| names.split(' '));
+    let types: Vec<_> = types.map(|entry| entry.split_once('=').unwrap().1).collect();
+    let every_type = format!("/{}=DE", types.join("=DE/"));
+    let files = Files { openssl: test_kit::Openssl::with_words("") };
+    for (subject, client) in [
+        (every_type.as_str(), Some("DE")),
+        ("/DC=example/CN=Devices/CN=pump", Some("Devices")),
+        ("/O=Works/CN=pump+serialNumber=17+UID=p", Some("pump")),
+        ("/CN=pump/vendor=FFF1", Some("pump")),
+        (r#"/O=#a, <b>;"c"\+d\\ /OU= e=f"#, None),
+    ] {
+        for mask in ["utf8only", "nombstr", "MASK:0x800"] {
+            let expected = files.openssl.run(&format!(
+                "printf '%s\\n' oid_section=o '[o]' vendor=1.3.6.1.4.1.37244.2.1 '[req]' \
+                   distinguished_name=d string_mask={mask} '[d]' > conf
+                openssl req -x509 -config conf -nodes -newkey ed25519 -keyout key -out it.crt \
+                  -multivalue-rdn -subj '{subject}'
+                openssl x509 -in it.crt -noout -subject -nameopt RFC2253"
+            ));
+            let certificate = &files.read("it")[0];
+            assert_eq!(format!("subject={}\n", subject_name(certificate).unwrap()), expected);
+            assert_eq!(client_name(certificate).as_deref(), client);
+        }
     }
 }

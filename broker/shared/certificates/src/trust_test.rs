@@ -194,6 +194,7 @@ fn a_ring_of_issuers_ends_the_search() {
 fn a_server_is_known_by_its_own_certificate_and_by_its_common_name_if_it_has_no_other() {
     let Some(files) = Files::new(
         "root db.example; cp db.example.crt namesake.crt; rm db.example.key; root db.example
+        by ca two -subj /CN=Servers/CN=two.example
         by ca old.example; by ca 10.0.0.1; by ca new.example $(v3)
         by ca named.example $(v3 $POLICY 'subjectAltName=DNS:*.site.example,IP:::1')
         by ca wide $(v3 $POLICY 'subjectAltName=DNS:*.example')
@@ -208,6 +209,7 @@ fn a_server_is_known_by_its_own_certificate_and_by_its_common_name_if_it_has_no_
         ("db.example", "DB.example.", ""),
         ("db.example", "other.example", "not valid for name \"other.example\", but for db.example"),
         ("namesake", "db.example", "is not signed by the trusted CA"),
+        ("two", "two.example", ""),
         ("old.example", "old.example", ""),
         ("new.example", "new.example", ""),
         ("10.0.0.1", "10.0.0.1", ""),

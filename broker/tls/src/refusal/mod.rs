@@ -7,7 +7,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use broker_certificates::name::{common_name, name_of};
+use broker_certificates::name::{client_name, name_of};
 use rustls::pki_types::CertificateDer;
 
 use self::reason::reason;
@@ -64,5 +64,5 @@ pub fn tell(
             "a client's handshake failed: {reason}"
         );
     }
-    Some(FailedHandshake { reason, name: certificate.and_then(common_name) })
+    Some(FailedHandshake { reason, name: certificate.and_then(client_name) })
 }
