@@ -123,6 +123,7 @@ impl HttpApi {
             return requests(stream, router, OPEN_HEAD_TIMEOUT).await;
         }
         let config = self.tls.listener(number, listener.client_certificates);
+        let config = config.map(|it| broker_tls::ClientHello::default().adapt(it, listener));
         let acceptor = TlsAcceptor::from(config.ok_or("there is no certificate")?);
         let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await??;
         self.tls.issuers(number, stream.get_ref().1.peer_certificates().unwrap_or_default())?;

@@ -77,7 +77,7 @@ async fn secure(
     let asks = listener.client_certificates;
     let config = worker.shared.tls.listener(id.0, asks);
     let config = config.ok_or_else(|| std::io::Error::other("no trust anchors for clients"))?;
-    let accept = TlsStream::accept(stream, config);
+    let accept = TlsStream::accept(stream, config, listener);
     let secured = worker.handshakes.drive(who, accept, || worker.flush.set()).await?;
     let chain = secured.tls.state().peer_certificates().unwrap_or_default();
     let issuers = worker.shared.tls.issuers(id.0, chain)?;

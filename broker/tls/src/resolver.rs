@@ -11,6 +11,7 @@ use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
 use super::clock::TlsClock;
+use super::hello::note_server_key;
 use super::ocsp::Stapler;
 
 /// The chains of one set of files.
@@ -63,6 +64,7 @@ impl ResolvesServerCert for Resolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let name = hello.server_name().filter(|_| self.goes_by_name);
         let chain = Arc::clone(self.chains.load().choose(name));
+        note_server_key(chain.key.algorithm());
         Some(match &self.stapler {
             None => chain,
             Some(stapler) => stapler.staple(chain, self.clock.unix()),

@@ -30,7 +30,7 @@ pub(in crate::worker) struct Tls {
     /// The start of a record or handshake message. rustls must get it again at every call.
     incomplete: Vec<u8>,
     /// Records that the socket has not taken yet.
-    unsent: Vec<u8>,
+    pub(super) unsent: Vec<u8>,
     /// Plaintext that came before the engine knew the connection.
     pub(super) early: Vec<u8>,
     client: Side,

@@ -6,6 +6,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
+use broker_config::Listener;
+use broker_tls::{ClientHello, one_message_per_record};
 use rustls::ServerConfig;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
@@ -24,19 +26,31 @@ impl TlsStream {
     /// Shakes hands.
     ///
     /// # Errors
-    /// `InvalidData` holds rustls's error. `UnexpectedEof` means that the client has left.
+    /// rustls's error or its cause. `UnexpectedEof` means that the client has left.
     pub(in crate::worker) async fn accept(
-        stream: Stream,
+        mut stream: Stream,
         config: Arc<ServerConfig>,
+        listener: &Listener,
     ) -> io::Result<Self> {
+        let (hello, mut raw) = read_hello(&mut stream).await?;
+        let config = hello.adapt(config, listener);
+        let has_small_records = config.max_fragment_size.is_some();
         let mut this = Self { stream, tls: Tls::new(config)? };
-        while this.tls.state().is_handshaking() {
-            if poll_fn(|context| this.poll_receive(context)).await? == Side::Closed {
-                return Err(io::ErrorKind::UnexpectedEof.into());
+        this.receive(&mut raw).map_err(|error| hello.explain(error))?;
+        drop(raw);
+        loop {
+            if has_small_records {
+                this.tls.unsent = one_message_per_record(&this.tls.unsent);
             }
             poll_fn(|context| Pin::new(&mut this).poll_flush(context)).await?;
+            if !this.tls.state().is_handshaking() {
+                return Ok(this);
+            }
+            let side = poll_fn(|context| this.poll_receive(context)).await;
+            if side.map_err(|error| hello.explain(error))? == Side::Closed {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
         }
-        Ok(this)
     }
 
     /// Reads the socket once, unless the client has closed its side.
@@ -44,20 +58,20 @@ impl TlsStream {
         if self.tls.client() == Side::Closed {
             return Poll::Ready(Ok(Side::Closed));
         }
-        let mut raw = [0; READ_BYTES];
-        let mut raw = ReadBuf::new(&mut raw);
-        ready!(Pin::new(&mut self.stream).poll_read(context, &mut raw))?;
-        if raw.filled().is_empty() {
-            return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()));
-        }
+        let mut buffer = [0; READ_BYTES];
+        let count = ready!(poll_read(&mut self.stream, context, &mut buffer))?;
+        Poll::Ready(self.receive(&mut buffer[..count]).map(|()| Side::Open))
+    }
+
+    fn receive(&mut self, raw: &mut [u8]) -> io::Result<()> {
         let mut early = std::mem::take(&mut self.tls.early);
-        let decrypted = self.tls.decrypt(raw.filled_mut(), |bytes| early.extend_from_slice(bytes));
+        let decrypted = self.tls.decrypt(raw, |bytes| early.extend_from_slice(bytes));
         self.tls.early = early;
         if decrypted.is_err() {
             // The alert that says why.
             let _ = self.tls.flush(&self.stream);
         }
-        Poll::Ready(decrypted.map(|_| Side::Open))
+        decrypted.map(drop)
     }
 
     /// Repeats a write until the socket has room for it.
@@ -75,6 +89,36 @@ impl TlsStream {
             }
         }
     }
+}
+
+/// The ClientHello, and all bytes read so far. [`ClientHello::read`] bounds them.
+async fn read_hello(stream: &mut Stream) -> io::Result<(ClientHello, Vec<u8>)> {
+    let mut raw = Vec::new();
+    poll_fn(|context| {
+        loop {
+            let mut buffer = [0; READ_BYTES];
+            let count = ready!(poll_read(stream, context, &mut buffer))?;
+            raw.extend_from_slice(&buffer[..count]);
+            if let Some(hello) = ClientHello::read(&raw) {
+                return Poll::Ready(Ok((hello, std::mem::take(&mut raw))));
+            }
+        }
+    })
+    .await
+}
+
+/// Reads at least one byte.
+fn poll_read(
+    stream: &mut Stream,
+    context: &mut Context<'_>,
+    buffer: &mut [u8],
+) -> Poll<io::Result<usize>> {
+    let mut buffer = ReadBuf::new(buffer);
+    ready!(Pin::new(stream).poll_read(context, &mut buffer))?;
+    Poll::Ready(match buffer.filled().len() {
+        0 => Err(io::ErrorKind::UnexpectedEof.into()),
+        count => Ok(count),
+    })
 }
 
 impl AsyncRead for TlsStream {

@@ -5,7 +5,7 @@ use std::io;
 use broker_certificates::name::printable_der;
 use broker_certificates::{Facts, Fault, USABLE, alert_in_words, date, in_words, tls_error};
 use rustls::pki_types::CertificateDer;
-use rustls::{AlertDescription, CertificateError, Error, PeerIncompatible};
+use rustls::{AlertDescription, CertificateError, Error};
 use tokio_tungstenite::tungstenite;
 
 /// Whether a client's certificate was refused, or what it signed to prove that it has the key.
@@ -56,7 +56,6 @@ fn of_tls(error: &Error, certificate: Option<&CertificateDer<'static>>) -> Optio
              certificate and its key ({USABLE})"
         ),
         Error::AlertReceived(alert) => of_alert(*alert),
-        Error::PeerIncompatible(reason) => of_incompatible(reason)?,
         Error::InvalidMessage(_) => {
             "what came is no TLS: turn TLS on in the client, or send it to a listener without"
                 .to_owned()
@@ -137,35 +136,11 @@ fn of_alert(alert: AlertDescription) -> String {
              it, and does the client trust who issued it?"
                 .to_owned()
         }
+        A::RecordOverflow => {
+            "a TLS record is too large for the client: set the listener's tls_record_bytes_max, or \
+             shorten the broker's certificate chain"
+                .to_owned()
+        }
         other => format!("the client ended it with the alert {}", alert_in_words(other)),
     }
-}
-
-fn of_incompatible(reason: &PeerIncompatible) -> Option<String> {
-    use PeerIncompatible as P;
-    Some(match reason {
-        // Clients of TLS 1.1 don't name the signatures that they take.
-        P::SignatureAlgorithmsExtensionRequired
-        | P::Tls12NotOffered
-        | P::Tls12NotOfferedOrEnabled
-        | P::SupportedVersionsExtensionRequired => {
-            "the client speaks neither TLS 1.2 nor 1.3: renew its TLS library".to_owned()
-        }
-        P::NoCipherSuitesInCommon
-        | P::NoKxGroupsInCommon
-        | P::NamedGroupsExtensionRequired
-        | P::EcPointsExtensionRequired
-        | P::NoEcPointFormatsInCommon
-        | P::UncompressedEcPointsRequired => {
-            "the client offers no cipher that is held safe: turn on ECDHE (X25519, P-256 or P-384) with \
-             AES-GCM or ChaCha20-Poly1305 in it"
-                .to_owned()
-        }
-        P::NoSignatureSchemesInCommon => {
-            "the client takes no signature that the broker's key makes: give the broker a certificate \
-             with a key of another kind, RSA or ECDSA"
-                .to_owned()
-        }
-        _ => return None,
-    })
 }

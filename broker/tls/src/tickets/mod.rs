@@ -149,3 +149,25 @@ impl ProducesTickets for Ticketer {
         self.admits(&Session::read(session)?).then(|| session.to_vec())
     }
 }
+
+/// Issues no tickets, and accepts none.
+#[derive(Debug)]
+pub(super) struct NoTickets;
+
+impl ProducesTickets for NoTickets {
+    fn enabled(&self) -> bool {
+        false
+    }
+
+    fn lifetime(&self) -> u32 {
+        0
+    }
+
+    fn encrypt(&self, _: &[u8]) -> Option<Vec<u8>> {
+        None
+    }
+
+    fn decrypt(&self, _: &[u8]) -> Option<Vec<u8>> {
+        None
+    }
+}

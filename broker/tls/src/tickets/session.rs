@@ -7,6 +7,8 @@
 use rustls::ProtocolVersion;
 use rustls::pki_types::CertificateDer;
 
+use crate::reader::Rest;
+
 /// What a ticket says of its client.
 pub(super) struct Session<'a> {
     pub(super) version: ProtocolVersion,
@@ -31,35 +33,5 @@ impl<'a> Session<'a> {
             chain.push(CertificateDer::from(certificates.counted(3)?));
         }
         rest.0.is_empty().then_some(Self { version, chain })
-    }
-}
-
-/// What is not read yet.
-struct Rest<'a>(&'a [u8]);
-
-impl<'a> Rest<'a> {
-    fn take(&mut self, bytes: usize) -> Option<&'a [u8]> {
-        let (taken, rest) = self.0.split_at_checked(bytes)?;
-        self.0 = rest;
-        Some(taken)
-    }
-
-    fn number(&mut self, bytes: usize) -> Option<usize> {
-        Some(self.take(bytes)?.iter().fold(0, |number, byte| (number << 8) | usize::from(*byte)))
-    }
-
-    /// Bytes behind their length.
-    fn counted(&mut self, length_bytes: usize) -> Option<&'a [u8]> {
-        let length = self.number(length_bytes)?;
-        self.take(length)
-    }
-
-    /// The same behind a flag; empty without it.
-    fn optional(&mut self, length_bytes: usize) -> Option<&'a [u8]> {
-        match self.number(1)? {
-            0 => Some(&[]),
-            1 => self.counted(length_bytes),
-            _ => None,
-        }
     }
 }
