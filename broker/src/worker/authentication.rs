@@ -60,6 +60,45 @@ pub(super) fn ignore_given_name(proofs: Proofs, profile: Profile, request: &mut 
     }
 }
 
+/// The parameters that the AWS IoT Device SDKs append to the User Name.
+const SDK_METRICS: [&str; 6] =
+    ["SDK=", "Version=", "Platform=", "Metadata=", "MQTTLib=", "OTALib="];
+
+/// Removes the metrics of an AWS IoT Device SDK from the User Name: `pump?SDK=Java&Version=1` is
+/// `pump`. The client must still prove the name that remains.
+///
+/// `outside`: the name in its certificate from an identity provider's CA.
+pub(super) fn remove_sdk_metrics(
+    proofs: Proofs,
+    realm: Option<&str>,
+    request: &mut AuthRequest,
+    outside: Option<&Arc<str>>,
+) {
+    let Some(given) = &request.username else { return };
+    let certified = outside.or(request.certificate_name.as_ref()).filter(|_| proofs.certificate);
+    let is_certificate_login = certified.is_some() && request.password.is_none();
+    // With metrics off, an SDK may send an empty name.
+    if given.is_empty() && is_certificate_login {
+        request.username = None;
+        return;
+    }
+    let Some((base, query)) = given.split_once('?') else { return };
+    let is_known = |name: &str| match name {
+        "" => is_certificate_login,
+        _ => certified.is_some_and(|it| **it == *name) || has_record(realm, request, &name.into()),
+    };
+    let has_metrics = query.split(['?', '&']).any(|parameter| parameter.starts_with("SDK="));
+    if !has_metrics || is_known(given) || proofs.word && certified.is_none() {
+        return;
+    }
+    // Identity providers and extensions get the other parameters, as a custom authorizer does.
+    let is_other = |parameter: &&str| !SDK_METRICS.iter().any(|key| parameter.starts_with(key));
+    let others: Vec<_> = query.split(['?', '&']).filter(is_other).collect();
+    let full = format!("{base}?{}", others.join("&"));
+    let name = if others.is_empty() || is_known(base) && !is_known(&full) { base } else { &full };
+    request.username = Some(name).filter(|name| !name.is_empty()).map(Arc::from);
+}
+
 /// Decides over a CONNECT.
 ///
 /// The name in a verified certificate counts where the listener allows it, and where the client

@@ -7,7 +7,7 @@ use broker_core::engine::{AuthOutcome, AuthProof, AuthRequest, Profile};
 use broker_core::types::ProtocolVersion;
 use broker_policy::{Client, PasswordHash, Policy, Record, RefusalReason, Settings};
 
-use super::authentication::{Decision, Proofs, decide, ignore_given_name};
+use super::authentication::{Decision, Proofs, decide, ignore_given_name, remove_sdk_metrics};
 
 const PASSWORD: Proofs =
     Proofs { password: true, certificate: false, word: false, none: false, anonymous: true };
@@ -189,5 +189,25 @@ fn only_in_mosquittos_place_a_certificate_overrules_another_name() {
         let mut named = request(Some("pump"), Some(b"x"), Some("camera"));
         ignore_given_name(proofs, profile, &mut named);
         assert_eq!(is_certified_as(&decide(proofs, None, &named), "camera"), is_in);
+    }
+}
+
+#[test]
+fn the_metrics_of_an_aws_sdk_are_not_part_of_the_user_name() {
+    for (proofs, given, certified, expected) in [
+        (BOTH, "?SDK=FreeRTOS&Version=1&Board=x", Some("camera"), None),
+        (BOTH, "", Some("camera"), None),
+        (BOTH, "pump?SDK=Java&Version=1", Some("camera"), Some("pump")),
+        (BOTH, "odd?SDK=1", Some("odd?SDK=1"), Some("odd?SDK=1")),
+        (PASSWORD, "?SDK=Java&Version=1", None, None),
+        (PASSWORD, "pump?x-amz-customauthorizer-name=a&SDK=Java", None, Some("pump")),
+        (PASSWORD, "ann?SDK=Java&token=t&Metadata=(a=1;b=2)", None, Some("ann?token=t")),
+        (PASSWORD, "ann?token=t?SDK=PythonV2&Version=1", None, Some("ann?token=t")),
+        (PASSWORD, "pump?Version=1", None, Some("pump?Version=1")),
+        (WORD, "?SDK=Java", None, Some("?SDK=Java")),
+    ] {
+        let mut request = request(Some(given), None, certified);
+        remove_sdk_metrics(proofs, None, &mut request, None);
+        assert_eq!(request.username.as_deref(), expected, "{given}");
     }
 }

@@ -13,7 +13,7 @@ use zeroize::Zeroizing;
 
 use super::authentication::{
     Decision, decide, ignore_given_name, is_for_certificate_source, is_for_password_sources,
-    reason_code, without_token,
+    reason_code, remove_sdk_metrics, without_token,
 };
 use super::connection::{close_in_time, linger, write_when_there_is_room};
 use super::connection_log;
@@ -197,6 +197,7 @@ impl Worker {
         let Some(proofs) = proofs else { return };
         let (realm, logins) = (self.realm_of(socket.listener), &self.shared.logins);
         let certificate = socket.certificate.take().filter(|_| proofs.certificate);
+        remove_sdk_metrics(proofs, realm, &mut request, certificate.as_ref().map(|it| &it.name));
         let certificate = match super::pinned::settle(realm, &mut request, certificate) {
             Ok(certificate) => certificate,
             Err(reason) => return self.refuse(connection, &request, reason),
