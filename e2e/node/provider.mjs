@@ -1,6 +1,7 @@
 // An OpenID Connect provider with new keys at each start. Arguments: port, folder of the certificate.
 // The query of a token request chooses the token's user, groups, lifetime and algorithm.
 // CONSOLE_REDIRECT_URIS, with spaces between them, adds the client `console`. People log in to it by name.
+// `impostor` has entered olga's address, which is unverified. `unassigned` is refused.
 import {generateKeyPairSync} from 'node:crypto';
 import {readFileSync} from 'node:fs';
 import {createServer} from 'node:https';
@@ -20,7 +21,10 @@ const provider = new Provider(`https://127.0.0.1:${port}`, {
   claims: {openid: ['sub'], profile: ['groups'], email: ['email', 'email_verified']},
   findAccount: (_ctx, sub) => ({
     accountId: sub,
-    claims: () => ({sub, groups: groupsOf.get(sub) ?? [], email: `${sub}@example.com`, email_verified: true}),
+    claims: () => ({
+      sub, groups: groupsOf.get(sub) ?? [],
+      email: `${sub === 'impostor' ? 'olga' : sub}@example.com`, email_verified: sub !== 'impostor',
+    }),
   }),
   jwks: {keys: [
     key('rsa', {modulusLength: 2048}), key('ed25519'),
@@ -50,7 +54,9 @@ provider.use(async (ctx, next) => {
   }
   const grant = new provider.Grant({accountId, clientId: params.client_id});
   grant.addOIDCScope(params.scope);
-  const result = {login: {accountId}, consent: {grantId: await grant.save()}};
+  const result = accountId === 'unassigned'
+    ? {error: 'access_denied', error_description: 'the user is not assigned'}
+    : {login: {accountId}, consent: {grantId: await grant.save()}};
   ctx.redirect(await provider.interactionResult(ctx.req, ctx.res, result));
 });
 

@@ -315,7 +315,7 @@ fn a_provider_logs_people_in_by_their_groups_and_any_broker_takes_the_callback()
     let answer = ada.ask(b, "GET", &back, "");
     assert!(answer.head.contains("SameSite=Strict; Path=/mqtt/v1; Secure"), "{}", answer.head);
     assert_eq!(ada.who(a), "oidc:ada administrator");
-    refused(again.follows(a, &back), "invalid%5Fgrant");
+    refused(again.follows(a, &back), "invalid%5Fgrant%22%3A%20grant%20request%20is%20invalid");
     assert_eq!(vera.follows(a, &veras), format!("{BASE}/"));
     assert_eq!(vera.who(b), "oidc:vera viewer");
 
@@ -330,4 +330,32 @@ fn a_provider_logs_people_in_by_their_groups_and_any_broker_takes_the_callback()
     provider.server.stop();
     refused(late.follows(a, &back), "token%5Fendpoint");
     assert_eq!(ada.who(b), "oidc:ada administrator");
+}
+
+#[test]
+fn a_role_names_a_user_by_a_verified_email_and_a_refusal_shows_its_reason() {
+    const BASE: &str = "https://ops.example";
+    let Some(provider) = Oidc::for_console(&format!("{BASE}{}", path::OIDC_CALLBACK)) else {
+        return;
+    };
+    let users = OidcRoles { operator: vec!["Olga@example.com".into()], ..OidcRoles::default() };
+    let oidc = ConsoleOidc { users, username_claim: Some("email".into()), ..provider.console() };
+    let brokers = Broker::cluster_with(1, |raw| {
+        raw.console.listen = Some(free_address());
+        raw.console.external_url = Some(BASE.into());
+        raw.console.oidc = Some(oidc.clone());
+    });
+    let address = console(&brokers[0]);
+    for (name, shown, caller) in [
+        ("olga", BASE, "oidc:olga@example.com operator"),
+        ("impostor", "unverified", "401"),
+        ("vera", "vera%40example", "401"),
+        ("unassigned", "the%20user%20is%20not%20assigned", "401"),
+    ] {
+        let mut browser = Browser::new();
+        let back = provider.log_in(&browser.follows(address, path::OIDC_START), name);
+        let location = browser.follows(address, back.strip_prefix(BASE).unwrap());
+        assert!(location.contains(shown), "{location}");
+        assert_eq!(browser.who(address), caller);
+    }
 }

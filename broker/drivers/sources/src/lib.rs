@@ -35,4 +35,4 @@ mod service;
 mod sql;
 
 pub use driver::{Driver, SetupError};
-pub use jwt::{CodeAttempt, CodeFlow};
+pub use jwt::{CodeAttempt, CodeFlow, ConsoleUser, oauth_error};

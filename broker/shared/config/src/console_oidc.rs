@@ -26,24 +26,35 @@ pub struct ConsoleOidc {
     pub groups_claim: Option<String>,
     /// The groups of each role. A person gets the highest role that fits, and is refused without one.
     pub roles: OidcRoles,
+    /// The individual users of each role, by the value of `username_claim`. An email address counts
+    /// only if the provider has verified it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub users: OidcRoles,
     /// TLS towards the provider.
     #[serde(skip_serializing_if = "is_default")]
     pub tls: RemoteTls,
 }
 
-/// `[console.oidc.roles]`.
+/// Group names or user names, by role.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct OidcRoles {
-    /// The groups whose members are viewers.
+    /// The names of the viewers.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub viewer: Vec<String>,
-    /// The groups whose members are operators.
+    /// The names of the operators.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub operator: Vec<String>,
-    /// The groups whose members are administrators.
+    /// The names of the administrators.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub administrator: Vec<String>,
+}
+
+impl OidcRoles {
+    /// The names of all three roles.
+    pub fn names(&self) -> impl Iterator<Item = &String> {
+        self.viewer.iter().chain(&self.operator).chain(&self.administrator)
+    }
 }
 
 impl ConsoleOidc {
@@ -66,10 +77,12 @@ impl ConsoleOidc {
         table.need(self.scopes.iter().flatten().all(is_scope), "scopes", advice)?;
         table.need(self.username_claim.as_deref() != Some(""), "username_claim", "name a claim")?;
         table.need(self.groups_claim.as_deref() != Some(""), "groups_claim", "name a claim")?;
-        let OidcRoles { viewer, operator, administrator } = &self.roles;
-        let groups: Vec<_> = [viewer, operator, administrator].into_iter().flatten().collect();
-        let are_named = !groups.is_empty() && groups.iter().all(|group| !group.is_empty());
-        table.need(are_named, "roles", "name the groups of viewer, operator or administrator")?;
+        for (key, roles) in [("roles", &self.roles), ("users", &self.users)] {
+            table.need(roles.names().all(|name| !name.is_empty()), key, "remove the empty name")?;
+        }
+        let has_any = self.roles.names().chain(self.users.names()).next().is_some();
+        let advice = "name the groups of viewer, operator or administrator, or set users";
+        table.need(has_any, "roles", advice)?;
         table.tls(&self.tls)
     }
 }
@@ -86,6 +99,7 @@ mod tests {
             oidc.validate(has_external_url).err().map(|mistake| mistake.path.to_string())
         };
         assert_eq!(key(valid, true), None);
+        assert_eq!(key(&valid.replace("roles", "users"), true), None);
         assert_eq!(key(valid, false).unwrap(), "console.external_url");
         for (text, wrong) in [
             (valid.replace("https", "http"), "issuer"),
@@ -93,6 +107,7 @@ mod tests {
             (valid.replace("'staff'", ""), "roles"),
             (valid.replace("staff", ""), "roles"),
             (format!("{valid}scopes = ['email groups']"), "scopes"),
+            (format!("{valid}users.viewer = ['']"), "users"),
             (format!("{valid}client_secret = ''"), "client_secret"),
             (format!("{valid}groups_claim = ''"), "groups_claim"),
         ] {

@@ -13,7 +13,7 @@ use axum::response::Redirect;
 use broker_admin_api::AdminRole::{self, Administrator, Operator, Viewer};
 use broker_admin_api::{OidcCallback, Reason, is_common_name, path};
 use broker_config::{Console, OidcRoles};
-use broker_sources::{CodeAttempt, CodeFlow};
+use broker_sources::{CodeAttempt, CodeFlow, ConsoleUser, oauth_error};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::browser::{self, Page};
@@ -29,14 +29,22 @@ use crate::admin::route::{Route, get};
 const PREFIX: &str = "oidc:";
 /// How long a person may stay at the provider.
 const ATTEMPT_SECONDS: i64 = 600;
-/// Longest code of a provider's refusal that is shown.
-const ERROR_BYTES_MAX: usize = 64;
+
+/// The query with which a provider sends the browser back.
+#[derive(Default, serde::Deserialize, schemars::JsonSchema)]
+struct Callback {
+    #[serde(flatten)]
+    response: OidcCallback,
+    /// The provider's explanation of `error`.
+    error_description: Option<String>,
+}
 
 pub(super) struct Provider {
     flow: CodeFlow,
     /// `console.external_url`, ending in `/`.
     base: String,
-    roles: OidcRoles,
+    groups: OidcRoles,
+    users: OidcRoles,
     /// Changes with each setting that decides who gets which role.
     pub(super) stamp: String,
 }
@@ -45,9 +53,36 @@ impl Provider {
     pub(super) fn of(console: &Console) -> Option<Self> {
         let (oidc, base) = (console.oidc.as_ref()?, console.base_url()?);
         let deciding = (&oidc.issuer, &oidc.client_id, &oidc.groups_claim, &oidc.roles);
-        let stamp = fingerprint(&serde_json::to_string(&deciding).ok()?);
+        let mut deciding = serde_json::to_string(&deciding).ok()?;
+        // Without `users` the stamp equals that of 0.2.0, so sessions survive a rolling update.
+        if oidc.users.names().next().is_some() {
+            deciding += &serde_json::to_string(&(&oidc.username_claim, &oidc.users)).ok()?;
+        }
+        let (stamp, groups, users) =
+            (fingerprint(&deciding), oidc.roles.clone(), oidc.users.clone());
         let callback = format!("{}{}", base.trim_end_matches('/'), path::OIDC_CALLBACK);
-        Some(Self { flow: CodeFlow::new(oidc, callback), base, roles: oidc.roles.clone(), stamp })
+        Some(Self { flow: CodeFlow::new(oidc, callback), base, groups, users, stamp })
+    }
+
+    /// The highest role that names the user or one of their groups, or why there is none.
+    fn role_of(&self, user: &ConsoleUser) -> Result<AdminRole, String> {
+        let Self { users, groups, .. } = self;
+        let role = [
+            (Administrator, &users.administrator, &groups.administrator),
+            (Operator, &users.operator, &groups.operator),
+            (Viewer, &users.viewer, &groups.viewer),
+        ]
+        .into_iter()
+        .find_map(|(role, users, groups)| user.is_among(users, groups).then_some(role));
+        role.ok_or_else(|| {
+            let name = match user.has_unverified_email {
+                true => "the provider has not verified your email address".to_owned(),
+                false => format!("neither has the user {:?}", user.name),
+            };
+            format!(
+                "none of your groups has a role in this console, and {name}: ask an administrator"
+            )
+        })
     }
 
     /// Sends the browser to the login page, which shows the message.
@@ -71,14 +106,6 @@ fn attempt_of(secret: &str) -> CodeAttempt {
     let [state, nonce, verifier] =
         ["state", "nonce", "verifier"].map(|purpose| fingerprint(&format!("{purpose} {secret}")));
     CodeAttempt { state, nonce, verifier }
-}
-
-/// The highest role that one of the groups gives.
-fn role_of(roles: &OidcRoles, groups: &[String]) -> Option<AdminRole> {
-    let OidcRoles { viewer, operator, administrator } = roles;
-    [(Administrator, administrator), (Operator, operator), (Viewer, viewer)]
-        .into_iter()
-        .find_map(|(role, named)| named.iter().any(|it| groups.contains(it)).then_some(role))
 }
 
 fn provider(context: &AdminContext) -> Result<&Provider, Refusal> {
@@ -110,7 +137,7 @@ async fn callback(
     State(context): State<AdminContext>,
     Extension(peer): Extension<Arc<Peer>>,
     headers: HeaderMap,
-    query: Result<Query<OidcCallback>, QueryRejection>,
+    query: Result<Query<Callback>, QueryRejection>,
 ) -> Result<(HeaderMap, Redirect), Refusal> {
     let (provider, query) = (provider(&context)?, query.map(|it| it.0).unwrap_or_default());
     let caller = match finish(&context, provider, peer.address, &headers, query).await {
@@ -143,7 +170,7 @@ async fn finish(
     provider: &Provider,
     address: Option<IpAddr>,
     headers: &HeaderMap,
-    query: OidcCallback,
+    Callback { response: query, error_description }: Callback,
 ) -> Result<Caller, Failed> {
     let attempt = browser::cookie(headers, &attempt_cookie(context)).map(attempt_of);
     let attempt =
@@ -151,8 +178,8 @@ async fn finish(
             failed("this login took too long, or began in another tab or at another URL: try again")
         })?;
     let Some(code) = query.code else {
-        let error = query.error.filter(|error| error.len() <= ERROR_BYTES_MAX);
-        return Err(failed(format!("the provider refused: {:?}", error.unwrap_or_default())));
+        let error = oauth_error(&query.error.unwrap_or_default(), error_description.as_deref());
+        return Err(failed(format!("the provider refused: {error}")));
     };
     let (failures, party) = (&context.desk.failures, Party::of(address, headers));
     failures.count(party, None).map_err(failed)?;
@@ -163,10 +190,7 @@ async fn finish(
     if person.name.is_empty() || !is_common_name(&name) {
         return Err(failed("the provider gave no usable name; check username_claim"));
     }
-    let Some(role) = role_of(&provider.roles, &person.groups) else {
-        let why = "none of your groups has a role in this console: ask an administrator";
-        return Err(Failed { name, ..failed(why) });
-    };
+    let role = provider.role_of(&person).map_err(|why| Failed { name: name.clone(), why })?;
     let basis = Basis::new(Source::Provider(provider.stamp.clone()), i64::MAX);
     let Claim { name, role, basis } = session::claim_of(context, Grant { name, role, basis });
     let role = role.map_err(|denial| Failed { name: name.clone(), ..failed(denial) })?;

@@ -14,19 +14,19 @@ pub enum ConsoleProtocol {
     Http,
 }
 
-/// The provider's groups, by the role that their members get.
+/// Group names or user names, by role.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct ConsoleRoles {
-    /// The groups whose members look, and see no payloads.
+    /// Viewers have read-only access, without payloads.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), inner(length(min = 1, max = 256)))]
     pub viewer: Vec<String>,
-    /// The groups whose members also see payloads, and act on clients and messages.
+    /// Operators also see payloads, and act on clients and messages.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), inner(length(min = 1, max = 256)))]
     pub operator: Vec<String>,
-    /// The groups whose members may do everything.
+    /// Administrators may do everything.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), inner(length(min = 1, max = 256)))]
     pub administrator: Vec<String>,

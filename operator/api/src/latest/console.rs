@@ -74,7 +74,12 @@ pub struct ConsoleOidc {
     #[schemars(schema_with = "schema::text::<256>")]
     pub groups_claim: Option<String>,
     /// The groups of each role. A person gets the highest role that fits, and is refused without one.
+    #[serde(default)]
     pub roles: ConsoleRoles,
+    /// The individual users of each role, by the value of `usernameClaim`. An email address counts only
+    /// if the provider has verified it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub users: Option<ConsoleRoles>,
     /// TLS towards the provider.
     #[serde(default)]
     pub tls: RemoteTls,

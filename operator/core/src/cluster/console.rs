@@ -1,7 +1,7 @@
 //! `spec.console`: the brokers' `[console]`, and its port. Pure.
 
 use broker_config as config;
-use operator_api::cluster::ConsoleProtocol;
+use operator_api::cluster::{ConsoleProtocol, ConsoleRoles};
 use operator_api::latest::{Console, ConsoleOidc, Listener};
 
 use super::authentication::{from_file, tls};
@@ -16,6 +16,8 @@ pub(super) const CONSOLE: &str = "console";
 const PORT: i32 = 8445;
 /// The feature level at which brokers know `[console]`.
 const LEVEL: u32 = 6;
+/// The feature level at which brokers know `console.oidc.users`.
+const USERS_LEVEL: u32 = 9;
 
 /// Whether a broker program of this version reads `[console]`. An older one would not start.
 #[must_use]
@@ -48,11 +50,19 @@ impl ValidatedCluster {
         Some(format!("{}://{}", scheme(spec), self.listener_address(&self.console_port()?)))
     }
 
-    /// Removes `spec.console` while the brokers are too old for it.
+    /// Removes the parts of `spec.console` that the brokers are too old for.
     pub(super) fn hold_back_console(&mut self, history: &History) -> Option<Problem> {
         self.console.as_ref()?;
-        let problem = self.too_old(history, LEVEL, &["spec.console"])?;
-        self.console = None;
+        if let Some(problem) = self.too_old(history, LEVEL, &["spec.console"]) {
+            self.console = None;
+            return Some(problem);
+        }
+        self.console.as_ref()?.oidc.as_ref()?.users.as_ref()?;
+        let problem = self.too_old(history, USERS_LEVEL, &["spec.console.oidc.users"])?;
+        let oidc = &mut self.console.as_mut()?.oidc;
+        oidc.as_mut()?.users = None;
+        // Brokers refuse a provider that gives nobody a role.
+        oidc.take_if(|oidc| oidc.roles == ConsoleRoles::default());
         Some(problem)
     }
 }
@@ -97,7 +107,12 @@ pub(super) fn note_files(cluster: &ValidatedCluster, files: &mut SecretFiles) {
 
 fn oidc(spec: &ConsoleOidc, files: &mut SecretFiles) -> config::ConsoleOidc {
     files.field = "console.oidc".into();
-    let (secret, roles) = (spec.client_secret_ref.as_ref(), spec.roles.clone());
+    let secret = spec.client_secret_ref.as_ref();
+    let roles = |ConsoleRoles { viewer, operator, administrator }| config::OidcRoles {
+        viewer,
+        operator,
+        administrator,
+    };
     config::ConsoleOidc {
         issuer: spec.issuer.clone(),
         client_id: spec.client_id.clone(),
@@ -105,11 +120,8 @@ fn oidc(spec: &ConsoleOidc, files: &mut SecretFiles) -> config::ConsoleOidc {
         scopes: spec.scopes.clone(),
         username_claim: spec.username_claim.clone(),
         groups_claim: spec.groups_claim.clone(),
-        roles: config::OidcRoles {
-            viewer: roles.viewer,
-            operator: roles.operator,
-            administrator: roles.administrator,
-        },
+        roles: roles(spec.roles.clone()),
+        users: roles(spec.users.clone().unwrap_or_default()),
         tls: tls(&spec.tls, files),
     }
 }
@@ -138,6 +150,24 @@ mod tests {
         assert_eq!(table("null", "127.0.0.1:8445"), Some((false, false)));
         assert_eq!(table("{readOnly: true}", "none, for an older program"), None);
         assert!(has_console(env!("CARGO_PKG_VERSION")) && !has_console("0.1.0"));
+    }
+
+    #[test]
+    fn individual_users_reach_only_brokers_that_know_them() {
+        let names = |roles: &str, level: u32| {
+            let mut cluster = validated(&format!(
+                "{{version: 0.3.0, brokerConfig: {{cluster: {{feature_level_max: {level}}}}}, \
+                 console: {{externalURL: 'https://a', oidc: {{issuer: 'https://b', clientID: c, \
+                 users: {{operator: [ada]}}, {roles}}}}}}}"
+            ));
+            assert_eq!(cluster.hold_back(&History::default()).is_some(), level < USERS_LEVEL);
+            let text = render(&cluster, &Placement::kubernetes(&cluster)).unwrap().text;
+            let oidc = config::Config::parse(&text).unwrap().console.oidc?;
+            Some([oidc.users.operator, oidc.roles.viewer].concat().join(" "))
+        };
+        assert_eq!(names("", 9).as_deref(), Some("ada"));
+        assert_eq!(names("", 8), None);
+        assert_eq!(names("roles: {viewer: [staff]}", 8).as_deref(), Some("staff"));
     }
 
     #[test]

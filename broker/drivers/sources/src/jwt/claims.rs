@@ -4,7 +4,7 @@ use broker_config::JwtSource;
 use broker_logins::{Answer, Identity, Refusal};
 use serde_json::Value;
 
-use super::INVALID;
+use super::{INVALID, email};
 use crate::entry::{self, Entry};
 use broker_remote::failure::{Failure, Result};
 
@@ -20,14 +20,11 @@ pub(super) fn judge(config: &JwtSource, claims: &Entry, now: u64) -> Result<Answ
         .filter(|aud| !aud.is_null())
         .or(find(claims, "client_id").filter(|_| is_access));
     let audiences = audiences.and_then(entry::names).unwrap_or_default();
-    let name_claim = config.username_claim.as_deref().unwrap_or("sub");
-    // Many issuers let a person enter anybody's address.
-    let is_unverified = name_claim == "email"
-        && find(claims, "email_verified").is_some_and(|flag| entry::flag(flag) != Some(true));
+    let [name_claim, groups_claim] = identity_claims(config);
     if config.audience.as_ref().is_some_and(|audience| !audiences.contains(audience))
         || expires_at.is_none() && !config.allow_missing_expiry
         || not_before.is_some_and(|start| start > now.saturating_add(leeway.into()))
-        || is_unverified
+        || has_unverified_email(config, claims)
     {
         return Ok(INVALID);
     }
@@ -37,16 +34,20 @@ pub(super) fn judge(config: &JwtSource, claims: &Entry, now: u64) -> Result<Answ
     let name = find(claims, name_claim).and_then(entry::name).ok_or_else(|| {
         Failure::User(format!("the token has no name in {name_claim:?}; check username_claim"))
     })?;
-    let groups = groups(claims, config.groups_claim.as_deref().unwrap_or("groups"))?;
+    let groups = groups(claims, groups_claim)?;
     let quotas = claims.quotas()?;
     Ok(Answer::Accepted(Identity { groups, quotas, expires_at, ..Identity::named(name) }))
 }
 
-/// Whether the claim with the name or that with the groups is absent.
-pub(super) fn lacks_name_or_groups(config: &JwtSource, claims: &Entry) -> bool {
+/// The claim with the user name, and the claim with the groups.
+pub(super) fn identity_claims(config: &JwtSource) -> [&str; 2] {
     let name = config.username_claim.as_deref().unwrap_or("sub");
-    let groups = config.groups_claim.as_deref().unwrap_or("groups");
-    find(claims, name).and(find(claims, groups)).is_none()
+    [name, config.groups_claim.as_deref().unwrap_or("groups")]
+}
+
+/// Whether the user name or a group is an email address that the issuer marks as unverified.
+pub(super) fn has_unverified_email(config: &JwtSource, claims: &Entry) -> bool {
+    identity_claims(config).iter().any(|claim| email::is_marked_unverified(claims, claim))
 }
 
 /// The user of a token that only a service checks. A name is stored and logged, so a token without
@@ -80,7 +81,7 @@ fn is_left_out(claims: &Entry, claim: &str) -> bool {
 }
 
 /// Finds a claim by its whole name, which may be a URL, or else by a path with dots.
-fn find<'a>(claims: &'a Entry, path: &str) -> Option<&'a Value> {
+pub(super) fn find<'a>(claims: &'a Entry, path: &str) -> Option<&'a Value> {
     claims.0.get(path).or_else(|| {
         path.match_indices('.').find_map(|(dot, _)| {
             let outer = claims.0.get(&path[..dot])?;

@@ -2,24 +2,25 @@
 
 use std::time::Duration;
 
-use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine as _};
 use broker_config::{ConsoleOidc, JwtSource};
-use broker_logins::{Answer, Identity, Refusal};
+use broker_remote::failure::{Failure, Result};
+use broker_remote::{Endpoint, optional_secret};
 use bytes::Bytes;
-use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
-use http::{Request, StatusCode};
+use http::Request;
+use http::header::{ACCEPT, AUTHORIZATION};
 use jsonwebtoken::dangerous::insecure_decode_claims;
-use ring::digest::{SHA256, digest};
+use oauth2::{
+    AuthType, AuthUrl, AuthorizationCode, ClientId, ClientSecret, CsrfToken, PkceCodeChallenge,
+    PkceCodeVerifier, RedirectUrl, RequestTokenError, Scope, TokenUrl,
+};
 use serde_json::Value;
 use tokio::sync::{Mutex, Semaphore};
-use url::Url;
-use url::form_urlencoded::{Serializer, byte_serialize};
 
+use super::console_user::{ConsoleUser, add_user_info};
 use super::keys::{Keys, PAUSE_SECONDS, REFRESH_SECONDS_DEFAULT, discover};
-use super::{claims, is_same_issuer, provider};
+use super::oauth::{Client, Tokens, Transport};
+use super::{claims, email, is_same_issuer, provider};
 use crate::entry::Entry;
-use broker_remote::failure::{Failure, Result};
-use broker_remote::{Endpoint, Protocol as _, optional_secret, web};
 
 /// Longest time of each of the two steps.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -70,26 +71,31 @@ impl CodeFlow {
     /// # Errors
     /// Why the provider can't be used, in one line.
     pub async fn begin(&self, attempt: &CodeAttempt, now: u64) -> Result<String, String> {
-        let url = async {
-            let document = self.discovery(now).await?;
-            Ok::<_, Failure>(Url::parse(self.endpoint(&document, "authorization_endpoint")?)?)
-        };
-        let mut url = url.await.map_err(|failure| failure.text())?;
+        self.authorization_url(attempt, now).await.map_err(|failure| failure.text())
+    }
+
+    fn client(&self) -> Result<Client> {
+        let client = Client::new(ClientId::new(self.config.client_id.clone()));
+        Ok(client.set_redirect_uri(RedirectUrl::new(self.redirect_uri.clone())?))
+    }
+
+    async fn authorization_url(&self, attempt: &CodeAttempt, now: u64) -> Result<String> {
+        let document = self.discovery(now).await?;
+        let endpoint = AuthUrl::new(self.endpoint(&document, "authorization_endpoint")?.into())?;
         let mut scopes = vec!["openid"];
         match &self.config.scopes {
             Some(own) => scopes.extend(own.iter().map(String::as_str).filter(|it| *it != "openid")),
             None => scopes.extend(SCOPES_DEFAULT),
         }
-        let challenge = BASE64_URL_SAFE_NO_PAD.encode(digest(&SHA256, attempt.verifier.as_bytes()));
-        url.query_pairs_mut()
-            .append_pair("response_type", "code")
-            .append_pair("client_id", &self.config.client_id)
-            .append_pair("redirect_uri", &self.redirect_uri)
-            .append_pair("scope", &scopes.join(" "))
-            .append_pair("state", &attempt.state)
-            .append_pair("nonce", &attempt.nonce)
-            .append_pair("code_challenge", &challenge)
-            .append_pair("code_challenge_method", "S256");
+        let verifier = PkceCodeVerifier::new(attempt.verifier.clone());
+        let (url, _) = self
+            .client()?
+            .set_auth_uri(endpoint)
+            .authorize_url(|| CsrfToken::new(attempt.state.clone()))
+            .add_scopes(scopes.into_iter().map(|scope| Scope::new(scope.into())))
+            .add_extra_param("nonce", &attempt.nonce)
+            .set_pkce_challenge(PkceCodeChallenge::from_code_verifier_sha256(&verifier))
+            .url();
         Ok(url.into())
     }
 
@@ -102,87 +108,75 @@ impl CodeFlow {
         code: &str,
         attempt: &CodeAttempt,
         now: u64,
-    ) -> Result<Identity, String> {
+    ) -> Result<ConsoleUser, String> {
         in_time(self.identify(code, attempt, now)).await.map_err(|failure| failure.text())
     }
 
-    async fn identify(&self, code: &str, attempt: &CodeAttempt, now: u64) -> Result<Identity> {
+    async fn identify(&self, code: &str, attempt: &CodeAttempt, now: u64) -> Result<ConsoleUser> {
         let _turn = self.turns.acquire().await?;
         let document = self.discovery(now).await?;
-        let tokens = self.redeem(&document, code, &attempt.verifier).await?;
-        let token = tokens["id_token"].as_str().ok_or_else(|| wrong("it gave no ID token"))?;
+        let tokens = self.redeem(&document, code, &attempt.verifier).await;
+        let tokens = tokens.map_err(|failure| failure.at("token_endpoint"))?;
+        let token = tokens.id_token.secret().as_str();
         let header = jsonwebtoken::decode_header(token)?;
         if header.crit.is_some() || !self.keys.verify(&header, token, now).await? {
             return Err(wrong("none of its published keys has signed the ID token"));
         }
         let mut claims = Entry(insecure_decode_claims(token)?);
         check_addressee(&self.config, &claims, &attempt.nonce)?;
-        // Many providers keep groups and names out of the ID token.
-        if claims::lacks_name_or_groups(&self.tokens, &claims)
-            && !document["userinfo_endpoint"].is_null()
-            && let Some(access) = tokens["access_token"].as_str()
-        {
-            let request = Request::builder().header(AUTHORIZATION, format!("Bearer {access}"));
-            let more = self.call(&document, "userinfo_endpoint", request, String::new()).await?;
-            add_claims(&mut claims, more)?;
+        if self.needs_user_info(&claims) && !document["userinfo_endpoint"].is_null() {
+            let user_info = self.user_info(&document, &tokens).await;
+            let added = user_info.and_then(|more| add_user_info(&mut claims, more));
+            added.map_err(|failure| failure.at("userinfo_endpoint"))?;
         }
-        match claims::judge(&self.tokens, &claims, now)? {
-            Answer::Accepted(identity) => Ok(identity),
-            Answer::Refused(Refusal::TokenExpired) => {
-                Err(wrong("the ID token has expired; check the clocks"))
-            }
-            _ => Err(wrong("the ID token has a wrong audience or time, or an unverified address")),
-        }
+        ConsoleUser::from_claims(&self.tokens, &claims, now)
+    }
+
+    /// Many providers keep groups, names or `email_verified` out of the ID token.
+    fn needs_user_info(&self, token: &Entry) -> bool {
+        let [name, groups] = claims::identity_claims(&self.tokens);
+        let has_users = self.config.users.names().next().is_some();
+        let grants_by_email =
+            email::is_email_claim(groups) || has_users && email::is_email_claim(name);
+        claims::find(token, name).and(claims::find(token, groups)).is_none()
+            || grants_by_email && email::lacks_flag(token)
     }
 
     /// Exchanges the code for tokens. Spec: RFC 6749 sections 2.3.1 and 4.1.3.
-    async fn redeem(&self, document: &Value, code: &str, verifier: &str) -> Result<Value> {
+    async fn redeem(&self, document: &Value, code: &str, verifier: &str) -> Result<Tokens> {
         let secret = optional_secret(self.config.client_secret.as_ref()).await?;
-        let methods = document["token_endpoint_auth_methods_supported"].as_array();
-        let takes_header = methods.is_none_or(|all| all.contains(&"client_secret_basic".into()));
-        let mut request =
-            Request::post("/").header(CONTENT_TYPE, "application/x-www-form-urlencoded");
-        let id = self.config.client_id.as_str();
-        let mut form = vec![
-            ("grant_type", "authorization_code"),
-            ("code", code),
-            ("redirect_uri", &self.redirect_uri),
-            ("code_verifier", verifier),
-        ];
-        match secret.as_deref().map(String::as_str) {
-            Some(secret) if takes_header => {
-                let pair = [id, secret].map(|it| byte_serialize(it.as_bytes()).collect::<String>());
-                let basic = format!("Basic {}", BASE64_STANDARD.encode(pair.join(":")));
-                request = request.header(AUTHORIZATION, basic);
-            }
-            Some(secret) => form.extend([("client_id", id), ("client_secret", secret)]),
-            None => form.push(("client_id", id)),
+        let secret = secret.as_deref().map(String::as_str);
+        let url = self.endpoint(document, "token_endpoint")?;
+        let transport = Transport(Endpoint::new(url, &self.config.tls)?);
+        let mut client = self.client()?.set_token_uri(TokenUrl::new(url.into())?);
+        if let Some(secret) = secret {
+            client = client.set_client_secret(ClientSecret::new(secret.into()));
         }
-        let body = Serializer::new(String::new()).extend_pairs(form).finish();
-        self.call(document, "token_endpoint", request, body).await
+        let methods = document["token_endpoint_auth_methods_supported"].as_array();
+        if methods.is_some_and(|all| !all.contains(&"client_secret_basic".into())) {
+            client = client.set_auth_type(AuthType::RequestBody);
+        }
+        let request = client
+            .exchange_code(AuthorizationCode::new(code.into()))
+            .set_pkce_verifier(PkceCodeVerifier::new(verifier.into()));
+        request.request_async(&transport).await.map_err(|error| match (error, secret) {
+            // The login page shows this text to anybody, and a provider may quote the request.
+            (RequestTokenError::Request(error), Some(secret)) => {
+                wrong(&error.to_string().replace(secret, "(client secret)"))
+            }
+            (RequestTokenError::Request(error), None) => error.into(),
+            _ => wrong("the response has no ID token or no access token"),
+        })
     }
 
-    /// Sends a request to an endpoint of the discovery document, and reads the JSON of its answer.
-    async fn call(
-        &self,
-        document: &Value,
-        name: &str,
-        request: http::request::Builder,
-        body: String,
-    ) -> Result<Value> {
-        let call = async {
-            let endpoint = Endpoint::new(self.endpoint(document, name)?, &self.config.tls)?;
-            let request = request.header(ACCEPT, "application/json").body(Bytes::from(body))?;
-            let mut connection = endpoint.connect().await?;
-            let (status, body) = endpoint.exchange(&mut connection, &request).await?;
-            let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
-            match answer["error"].as_str() {
-                Some(error) => Err(wrong(&format!("it answers {error:?}"))),
-                None if status == StatusCode::OK => Ok(answer),
-                None => Err(web::unexpected(status)),
-            }
-        };
-        call.await.map_err(|failure| failure.at(name))
+    async fn user_info(&self, document: &Value, tokens: &Tokens) -> Result<Value> {
+        let url = self.endpoint(document, "userinfo_endpoint")?;
+        let request = Request::builder()
+            .header(ACCEPT, "application/json")
+            .header(AUTHORIZATION, format!("Bearer {}", tokens.access_token.secret()))
+            .body(Bytes::new())?;
+        let body = Transport(Endpoint::new(url, &self.config.tls)?).send(request).await?;
+        Ok(serde_json::from_slice(&body).unwrap_or_default())
     }
 
     fn endpoint<'a>(&self, document: &'a Value, name: &str) -> Result<&'a str> {
@@ -230,21 +224,6 @@ fn check_addressee(config: &ConsoleOidc, claims: &Entry, nonce: &str) -> Result<
     }
 }
 
-/// Adds the claims of the UserInfo endpoint. Spec: OpenID Connect Core 1.0 section 5.3.2.
-fn add_claims(claims: &mut Entry, more: Value) -> Result<()> {
-    match more {
-        Value::Object(more)
-            if more.get("sub").is_some_and(|it| Some(it) == claims.0.get("sub")) =>
-        {
-            for (name, value) in more {
-                claims.0.entry(name).or_insert(value);
-            }
-            Ok(())
-        }
-        _ => Err(wrong("userinfo_endpoint: its answer is no JSON about this person")),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -265,13 +244,5 @@ mod tests {
         assert!(!holds(json!({"iss": "https://a", "nonce": "m"})));
         assert!(!holds(json!({"iss": "https://a"})));
         assert!(!holds(json!({"iss": "https://a", "nonce": "n", "azp": "d"})));
-    }
-
-    #[test]
-    fn further_claims_must_be_of_the_same_person_and_replace_none() {
-        let mut claims = entry(json!({"sub": "ada", "aud": "c"}));
-        assert!(add_claims(&mut claims, json!({"sub": "bob", "groups": ["sre"]})).is_err());
-        add_claims(&mut claims, json!({"sub": "ada", "aud": "d", "groups": ["staff"]})).unwrap();
-        assert!(claims == entry(json!({"sub": "ada", "aud": "c", "groups": ["staff"]})));
     }
 }

@@ -2,8 +2,11 @@
 
 mod claims;
 mod code_flow;
+mod console_user;
+mod email;
 mod key_set;
 mod keys;
+mod oauth;
 mod provider;
 
 use broker_config::{JwtSource, Source, TokenFrom};
@@ -20,6 +23,8 @@ use broker_remote::failure::Result;
 use keys::Keys;
 
 pub use code_flow::{CodeAttempt, CodeFlow};
+pub use console_user::ConsoleUser;
+pub use oauth::oauth_error;
 
 const INVALID: Answer = Answer::Refused(Refusal::TokenInvalid);
 const SERVICE_TOKEN_BYTES_MAX: usize = 16 * 1024;

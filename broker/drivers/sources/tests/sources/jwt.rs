@@ -186,6 +186,7 @@ async fn claims_decide_about_a_signed_token() {
         ("name", "", json!({}), "Unusable…username_claim"),
         ("email", "", json!({"email": "a@b", "email_verified": false}), "TokenInvalid"),
         ("email", "", json!({"email": "a@b", "email_verified": true}), "a@b []"),
+        ("sub", "email", json!({"email": "a@b", "email_verified": false}), "TokenInvalid"),
         ("k.io.pod.id", "", json!({"k.io": {"pod": {"id": 7}}}), "7 []"),
         ("sub", "realm.roles", json!({"realm": {"roles": ["a"]}}), "ada [a]"),
         ("sub", "urn:a.b/roles", json!({"urn:a.b/roles": "a, b"}), "ada [a, b]"),
