@@ -264,6 +264,7 @@ pub(super) fn discovery(config: &Config, name: &str) -> Discovery {
         Some(ConfiguredDiscovery::Dns { host, port }) => {
             Discovery::Dns { host: host.clone(), port: *port }
         }
+        Some(ConfiguredDiscovery::Srv(peers)) => Discovery::srv(peers.clone()),
         Some(ConfiguredDiscovery::Kubernetes(peers)) => Discovery::kubernetes(peers.clone()),
         Some(ConfiguredDiscovery::Etcd(peers)) => Discovery::etcd(peers.clone(), name),
         Some(ConfiguredDiscovery::Static(peers)) => Discovery::Static {

@@ -4,6 +4,7 @@ mod certificates;
 mod discovery;
 mod discovery_api_server;
 mod discovery_etcd_tls;
+mod discovery_srv;
 mod faults;
 mod feeds;
 mod links;

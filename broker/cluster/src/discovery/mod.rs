@@ -1,11 +1,12 @@
 //! Where peers may be found: a fixed list, the addresses behind one DNS name, or what a watch tells
-//! (Kubernetes, etcd). IO: resolves.
+//! (Kubernetes, etcd, SRV records). IO: resolves.
 
 mod etcd;
 mod found;
 mod http;
 mod kubernetes;
 mod slices;
+mod srv;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

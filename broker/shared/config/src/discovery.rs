@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use crate::StaticPeer;
+use crate::{SrvPeers, StaticPeer};
 
 /// How the other brokers are found.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,6 +16,8 @@ pub enum Discovery {
         /// Port of the peers' listeners.
         port: u16,
     },
+    /// The SRV records of a name.
+    Srv(SrvPeers),
     /// The EndpointSlices of a Service.
     Kubernetes(KubernetesPeers),
     /// What the brokers register in etcd.

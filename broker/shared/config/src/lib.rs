@@ -104,7 +104,9 @@ pub use pipeline::{
     SinkKind, SinkSpec, SinkTarget, SqlSink, WhenFull,
 };
 pub use raw::{RawAdmin, RawCluster, RawConfig, RawMetrics, RawPeers, RawTls, keys_of};
-pub use raw_discovery::{RawDiscovery, RawDnsPeers, RawEtcdPeers, RawKubernetesPeers, StaticPeer};
+pub use raw_discovery::{
+    RawDiscovery, RawDnsPeers, RawEtcdPeers, RawKubernetesPeers, SrvPeers, StaticPeer,
+};
 pub use raw_listener::RawListener;
 pub use remote::{RemoteTls, Secret, TlsMode, host_and_port};
 pub use revocation_checks::{

@@ -1,5 +1,6 @@
 //! `[peers.discovery]` as it is written. Pure.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
@@ -12,6 +13,8 @@ pub enum RawDiscovery {
     Static(Vec<StaticPeer>),
     /// `[peers.discovery.dns]`: the A and AAAA records of one name.
     Dns(RawDnsPeers),
+    /// `[peers.discovery.srv]`: the SRV records of one name.
+    Srv(SrvPeers),
     /// `[peers.discovery.kubernetes]`: the EndpointSlices of a Service.
     Kubernetes(RawKubernetesPeers),
     /// `[peers.discovery.etcd]`: what the brokers register in etcd.
@@ -36,6 +39,17 @@ pub struct RawDnsPeers {
     pub host: String,
     /// Port of the peers' listeners.
     pub port: u16,
+}
+
+/// `[peers.discovery.srv]`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SrvPeers {
+    /// The name whose SRV records give each broker's host and peer port.
+    pub name: String,
+    /// The DNS servers to ask, as `ip:port`; absent: those of `/etc/resolv.conf`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub nameservers: Vec<SocketAddr>,
 }
 
 /// `[peers.discovery.kubernetes]`. What a Pod has mounted need not be written.

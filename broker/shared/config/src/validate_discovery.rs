@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use crate::validate::{label, range, well_formed};
 use crate::{
     ConfigError, Discovery, EtcdPeers, KubernetesPeers, RawDiscovery, RawDnsPeers, RawEtcdPeers,
-    RawKubernetesPeers, RawPeers, Server, StaticPeer,
+    RawKubernetesPeers, RawPeers, Server, SrvPeers, StaticPeer,
 };
 
 /// What is wrong with how brokers are to find each other.
@@ -41,6 +41,7 @@ pub enum DiscoveryError {
 pub(crate) fn discovery(peers: RawPeers, cluster: &str) -> Result<Discovery, ConfigError> {
     match peers.discovery {
         RawDiscovery::Dns(raw) => dns(raw),
+        RawDiscovery::Srv(peers) => srv(peers),
         RawDiscovery::Static(raw) => fixed(raw),
         RawDiscovery::Kubernetes(raw) => kubernetes(raw),
         RawDiscovery::Etcd(raw) => {
@@ -57,6 +58,17 @@ fn dns(raw: RawDnsPeers) -> Result<Discovery, ConfigError> {
     }
     range("peers.discovery.dns.port", raw.port, 1, u16::MAX)?;
     Ok(Discovery::Dns { host: raw.host, port: raw.port })
+}
+
+fn srv(peers: SrvPeers) -> Result<Discovery, ConfigError> {
+    let is_label = |label: &str| {
+        (1..=63).contains(&label.len())
+            && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
+    };
+    let is_name = peers.name.strip_suffix('.').unwrap_or(&peers.name).split('.').all(is_label);
+    let advice = "write a DNS name without a port, such as _peers._tcp.fleet.example";
+    well_formed(is_name, "peers.discovery.srv.name", &peers.name, advice)?;
+    Ok(Discovery::Srv(peers))
 }
 
 fn fixed(peers: Vec<StaticPeer>) -> Result<Discovery, ConfigError> {

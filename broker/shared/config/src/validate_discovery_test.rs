@@ -69,3 +69,13 @@ fn peers_found_by_kubernetes_or_etcd_are_checked() {
         assert!(error.contains(expected), "{lines}: {error}");
     }
 }
+
+#[test]
+fn srv_discovery_needs_a_dns_name() {
+    let lines = "name = '_peers._tcp.fleet.example.'\nnameservers = ['127.0.0.1:8600']";
+    assert!(matches!(discovery("srv", lines), Ok(Discovery::Srv(_))));
+    for name in ["", "a..b", "fleet.example:7000"] {
+        let error = discovery("srv", &format!("name = '{name}'")).unwrap_err();
+        assert!(error.contains("peers.discovery.srv.name"), "{error}");
+    }
+}
