@@ -2,20 +2,21 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::extract::State;
+use axum::{Extension, Json};
 use broker_admin_api::AdminRole::Viewer;
 use broker_admin_api::{
     AccessAction, AccessDecision, AccessRequest, EffectiveRequest, EffectiveRights,
     OutsideIdentity, Reason, path,
 };
-use broker_config::stream_address::{Start, StreamAddress};
 use broker_core::topic::{LEVELS_MAX, TopicFilter, TopicName};
 use broker_logins::{Identity, Question, User};
 use broker_policy::outside::OutsideUser;
-use broker_policy::{Action, Authorizer, Because, Explanation, Policy, RecordKey};
+use broker_policy::{Action, Because, Explanation, Policy, RecordKey};
+use broker_records::Actor;
 
 use super::AdminContext;
+use super::messages::{listener, on_any_worker};
 use super::refusal::Refusal;
 use super::rights::with_view;
 use super::route::{Answer, Body, Route, post};
@@ -30,6 +31,7 @@ pub(super) fn routes() -> Vec<Route> {
 
 async fn explain(
     State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
     body: Body<AccessRequest>,
 ) -> Answer<AccessDecision<Explanation>> {
     let Json(AccessRequest { username, client_id, action, topic, assume }) = body?;
@@ -48,9 +50,17 @@ async fn explain(
     let policy = context.records.current();
     let Login { username, refusal, identity } =
         login(&context, &policy, username, &client_id, assume).await?;
-    let has_streams = !context.meta.sessions().streams().is_empty();
-    let explanation =
-        decide(&policy.authorizer(username.as_deref(), &client_id), action, &topic, has_streams)?;
+    // Listeners differ only by their mount points, and finding the client's asks every broker.
+    let listener = match context.config.listeners.iter().any(|it| it.mqtt.mount_point.is_some()) {
+        true => listener(&context, &actor, None, &client_id).await?.0,
+        false => 0,
+    };
+    let (client, text) = (policy.authorizer(username.as_deref(), &client_id), topic.clone());
+    let decided = on_any_worker(&context, move |engine, _, _| {
+        engine.explain_access(&client, listener, action, &text)
+    });
+    let (real, explanation) =
+        decided.await?.map_err(|why| Refusal::new(Reason::InvalidField, why.to_string()))?;
     let source = match &explanation.because {
         Because::Acl { role, .. } | Because::WildcardSubscription { role } => {
             let key = RecordKey::role(role);
@@ -58,29 +68,11 @@ async fn explain(
         }
         _ => None,
     };
-    let (revision, sentence) = (policy.revision().to_string(), explanation.to_string());
+    let (revision, mut sentence) = (policy.revision().to_string(), explanation.to_string());
+    if real != topic {
+        sentence += &format!("; the topic resolves to {real}");
+    }
     Ok(Json(AccessDecision { revision, refusal, explanation, identity, sentence, source }))
-}
-
-/// The address of a stream is decided by the filter in it. A start in the past or a group needs the
-/// right to replay too.
-fn decide(
-    rights: &Authorizer,
-    action: Action,
-    topic: &str,
-    has_streams: bool,
-) -> Result<Explanation, Refusal> {
-    let is_address = !matches!(action, Action::Publish | Action::Receive)
-        && (has_streams || StreamAddress::has_start(topic));
-    let Some(address) = StreamAddress::parse(topic).filter(|_| is_address) else {
-        return Ok(rights.explain(action, topic));
-    };
-    let address = address.map_err(|why| Refusal::new(Reason::InvalidField, why.to_string()))?;
-    let is_past = address.group.is_some() || address.start.is_some_and(|start| start != Start::New);
-    let is_denied = |action| !rights.allows(action, address.filter);
-    let lacks_replay =
-        action == Action::Subscribe && is_past && !is_denied(action) && is_denied(Action::Replay);
-    Ok(rights.explain(if lacks_replay { Action::Replay } else { action }, address.filter))
 }
 
 async fn effective(

@@ -1,12 +1,14 @@
 //! Admission without a connection: of a message that is only explained, and of an administrator's.
 
+use broker_config::stream_address::{AddressError, Start, StreamAddress};
 use broker_policy::realm::name_of;
-use broker_policy::{Action, Authorizer, Explanation};
+use broker_policy::{Action, Authorizer, Because, Explanation};
 
 use super::listener::ListenerRules as _;
 use super::publish::{CONTROL_PREFIX, expiry};
+use super::streams::inner_filter;
 use super::{Engine, reason};
-use crate::codec::packet::Publish;
+use crate::codec::packet::{Publish, PublishProperties};
 use crate::codec::{EncodeError, PublishFrame, ReasonCode};
 use crate::feed::EVENTS_PREFIX;
 use crate::router::{Author, Message};
@@ -51,6 +53,9 @@ pub enum Obstacle {
         /// The longest delay.
         seconds_max: u32,
     },
+    /// The `$stream` filter is malformed.
+    #[error(transparent)]
+    Stream(#[from] AddressError),
     /// No further message can be delayed.
     #[error("the delayed messages are at their limit")]
     DelayedFull,
@@ -97,11 +102,8 @@ impl Engine {
         let ban = ban.map(|(kind, until)| Obstacle::Banned(reason::banned(kind, until)));
         let admitted = ban.map_or(Ok(()), Err).and_then(|()| {
             self.check_packet(publish, by_quota)?;
-            self.try_listener(listener, publish, &mut topic)?;
-            if self.config.is_delayed(&topic) {
-                let seconds_max = self.config.delayed.seconds_max;
-                let delay = self.config.delay_of(&topic).ok_or(Obstacle::Delay { seconds_max })?;
-                (delay_seconds, topic) = (Some(delay.0), delay.1.into_owned());
+            delay_seconds = self.resolve_topic(listener, publish, &mut topic)?;
+            if delay_seconds.is_some() {
                 return self.try_delay(&client, &Publish { topic: &topic, ..*publish });
             }
             match Self::may_publish(&client, &topic) || client.is_asked(Action::Publish, &topic) {
@@ -111,12 +113,71 @@ impl Engine {
         });
         let is_disk_low = self.durable.session_store().is_some_and(|store| store.is_disk_low());
         Admission {
-            right: client.explain(Action::Publish, &topic),
+            right: explain_publish(&client, &topic, delay_seconds),
             topic,
             delay_seconds,
             obstacle: admitted.err(),
             is_state_full: is_disk_low || !self.proposals().has_durable_room(None),
         }
+    }
+
+    /// The real topic or filter behind what a client of this listener writes, and the decision about it.
+    /// The topic of [`Action::Receive`] is a message's, so it is real already.
+    ///
+    /// # Errors
+    /// A prefix is malformed, or the topic is invalid behind the mount point.
+    pub fn explain_access(
+        &self,
+        client: &Authorizer,
+        listener: u8,
+        action: Action,
+        text: &str,
+    ) -> Result<(String, Explanation), Obstacle> {
+        match action {
+            Action::Receive => Ok((text.to_owned(), client.explain(action, text))),
+            Action::Publish => {
+                let publish = Publish {
+                    dup: false,
+                    qos: QoS::AtMostOnce,
+                    retain: false,
+                    topic: text,
+                    packet_id: None,
+                    properties: PublishProperties::default(),
+                    payload: &[],
+                };
+                let mut topic = String::new();
+                let delay = self.resolve_topic(listener, &publish, &mut topic)?;
+                let explanation = explain_publish(client, &topic, delay);
+                Ok((topic, explanation))
+            }
+            _ => self.explain_filter(client, listener, action, text),
+        }
+    }
+
+    /// A start in a stream's past and a consumer group need the permission to replay too.
+    fn explain_filter(
+        &self,
+        client: &Authorizer,
+        listener: u8,
+        action: Action,
+        text: &str,
+    ) -> Result<(String, Explanation), Obstacle> {
+        let has_streams = self.durable.store().is_some_and(|store| !store.streams().is_empty());
+        let address =
+            inner_filter(text, has_streams).and(StreamAddress::parse(text)).transpose()?;
+        let named = address.map_or(text, |address| address.filter);
+        let filter = self.config.own_filter(self.config.options(listener), named);
+        let filter = filter.unwrap_or_else(|| named.to_owned());
+        let is_replay = address.is_some_and(|it| {
+            it.group.is_some() || it.start.is_some_and(|start| start != Start::New)
+        });
+        let lacks_replay = action == Action::Subscribe
+            && is_replay
+            && client.allows(action, &filter)
+            && !client.allows(Action::Replay, &filter);
+        let explanation =
+            client.explain(if lacks_replay { Action::Replay } else { action }, &filter);
+        Ok((filter, explanation))
     }
 
     /// The message that an administrator publishes, with the expiry that the configuration allows.
@@ -162,13 +223,13 @@ impl Engine {
         if bytes > max as usize { Err(Obstacle::PacketTooLarge { bytes, max }) } else { Ok(()) }
     }
 
-    /// Applies the listener's rules and the rewrites.
-    fn try_listener(
+    /// Applies the listener's rules, the rewrites and `$delayed`. Returns the delay in seconds.
+    fn resolve_topic(
         &self,
         listener: u8,
         publish: &Publish<'_>,
         topic: &mut String,
-    ) -> Result<(), Obstacle> {
+    ) -> Result<Option<u32>, Obstacle> {
         let options = self.config.options(listener);
         let mounted = self.config.topic_on(options, publish, publish.topic);
         let mounted = mounted.map_err(|reason_code| match reason_code {
@@ -177,7 +238,14 @@ impl Engine {
             _ => Obstacle::MountPoint,
         })?;
         *topic = self.config.rewritten_topic(&mounted).unwrap_or_else(|| mounted.into_owned());
-        options.takes_payload(publish.payload).then_some(()).ok_or(Obstacle::PayloadTooLarge)
+        options.takes_payload(publish.payload).then_some(()).ok_or(Obstacle::PayloadTooLarge)?;
+        if !self.config.is_delayed(topic) {
+            return Ok(None);
+        }
+        let seconds_max = self.config.delayed.seconds_max;
+        let (seconds, real) = self.config.delay_of(topic).ok_or(Obstacle::Delay { seconds_max })?;
+        *topic = real.into_owned();
+        Ok(Some(seconds))
     }
 
     fn try_delay(&self, client: &Authorizer, publish: &Publish<'_>) -> Result<(), Obstacle> {
@@ -191,6 +259,14 @@ impl Engine {
             None => self.has_delayed_room(bytes),
         };
         has_room.then_some(()).ok_or(Obstacle::DelayedFull)
+    }
+}
+
+/// No command can be delayed, whatever the ACLs say.
+fn explain_publish(client: &Authorizer, topic: &str, delay_seconds: Option<u32>) -> Explanation {
+    match delay_seconds.is_some() && topic.starts_with(CONTROL_PREFIX) {
+        true => Explanation { is_allowed: false, because: Because::ReservedTopic },
+        false => client.explain(Action::Publish, topic),
     }
 }
 

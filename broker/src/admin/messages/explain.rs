@@ -69,7 +69,8 @@ pub(super) async fn explain(
     let (policy, username) = (context.records.current(), request.username.clone());
     let Login { username, refusal, .. } =
         login(&context, &policy, username, &request.client_id, None).await?;
-    let (number, listener) = listener(&context, &actor, &request).await?;
+    let (number, listener) =
+        listener(&context, &actor, request.listener.as_ref(), &request.client_id).await?;
     let (asked, user, sent) = (Arc::clone(&request), username.clone(), Arc::clone(&bytes));
     let admission = on_any_worker(&context, move |engine, now, _| {
         let author = Author { client_id: &asked.client_id, username: user.as_deref() };
@@ -181,10 +182,11 @@ async fn at_extensions(
 }
 
 /// The number and the name of the publisher's listener.
-async fn listener(
+pub(in crate::admin) async fn listener(
     context: &AdminContext,
     actor: &Actor,
-    request: &WayRequest,
+    name: Option<&String>,
+    client_id: &str,
 ) -> Result<(u8, Option<String>), Refusal> {
     let names = on_any_worker(context, |_, _, names| {
         (0..=u8::MAX).map_while(|number| names.listener_name(number)).collect::<Vec<_>>()
@@ -192,12 +194,12 @@ async fn listener(
     let names = names.await?;
     let number_of =
         |name: &String| (0..=u8::MAX).zip(&names).find(|it| it.1 == name).map(|it| it.0);
-    let number = match &request.listener {
+    let number = match name {
         Some(name) => number_of(name).ok_or_else(|| {
             invalid(format!("there is no listener {name:?}: the listeners are {names:?}"))
         })?,
         None => {
-            let parts = everywhere(context, actor, ListenerOf(request.client_id.clone())).await?;
+            let parts = everywhere(context, actor, ListenerOf(client_id.to_owned())).await?;
             parts.given.values().flatten().find_map(number_of).unwrap_or(0)
         }
     };

@@ -24,6 +24,8 @@ use broker_records::Actor;
 use broker_records::audit::Note;
 use futures::future::try_join_all;
 
+pub(super) use explain::listener;
+
 use super::AdminContext;
 use super::clients::ask;
 use super::console::invalid;
@@ -75,7 +77,7 @@ async fn on_worker<T: Send + 'static>(
 }
 
 /// The same on any worker, for what all engines know alike.
-async fn on_any_worker<T: Send + 'static>(
+pub(super) async fn on_any_worker<T: Send + 'static>(
     context: &AdminContext,
     task: impl FnOnce(&mut Engine, Millis, &dyn ConnectionNames) -> T + Send + 'static,
 ) -> Result<T, Refusal> {

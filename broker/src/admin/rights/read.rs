@@ -104,7 +104,8 @@ impl View {
         let anonymous = realm::user_in("", None);
         let (mut left, mut more) = (EFFECTIVE_ACLS_MAX, false);
         let one = |role: Role| {
-            let mut all = role.acls.iter().map(spec::acl_spec).chain(rest_of(&role));
+            let mut all =
+                role.evaluated_acls().map(|(_, acl)| spec::acl_spec(acl)).chain(rest_of(&role));
             let acls: Vec<_> = all.by_ref().take(left).collect();
             (left, more) = (left - acls.len(), more || all.next().is_some());
             EffectiveRole {

@@ -139,8 +139,12 @@ impl<'a> Probe<'a> {
         self.message(who, In, publish, || match reason_code {
             ReasonCode::NotAuthorized => {
                 let real =
-                    delayed::parse(publish.topic).filter(|_| config.is_delayed(publish.topic));
-                who.ruling(Refused, Action::Publish, real.map_or(publish.topic, |(_, topic)| topic))
+                    config.delay_of(publish.topic).filter(|_| config.is_delayed(publish.topic));
+                who.ruling(
+                    Refused,
+                    Action::Publish,
+                    real.as_ref().map_or(publish.topic, |it| &it.1),
+                )
             }
             ReasonCode::NoMatchingSubscribers => {
                 Ruling::new(Dropped, "no subscriber, rule or bridge takes this topic")
