@@ -1,14 +1,12 @@
 //! The rules of one MqttAcl as the ACLs of its role. Pure.
 //!
-//! - A right to (un)subscribe covers shared subscriptions too, so each such pattern has a second
-//!   ACL below `$share/+/`: dynamic security looks at a filter with its `$share/<group>/`.
+//! - Each ACL about subscriptions has a copy below `$share/+/`, because Mosquitto and brokers before
+//!   0.3.0 match a filter with its `$share/<group>/`. Newer brokers
+//!   [skip the copies](broker_policy::Role::evaluated_acls). A copy can't be a literal, so a literal
+//!   Allow with wildcards has none, and that of a Deny also covers narrower filters.
 //! - Dynamic security asks literals before all patterns. A literal without wildcards is therefore
 //!   written as a pattern, which covers nothing but itself; only literals with wildcards stay, and
 //!   those that a pattern comes before are dropped. They speak of the very filter.
-//! - No literal names a filter under every share name, so such an Allow does not speak of shared
-//!   subscriptions. A Deny must: it denies, below `$share/+/`, its filter and what the filter
-//!   covers. It denies more than was written, but never a plain subscription, and nothing that
-//!   whoever gets its filter would not get.
 
 use std::collections::HashSet;
 
@@ -55,9 +53,11 @@ impl Entries {
             RuleAction::Unsubscribe => (AclType::UnsubscribePattern, AclType::UnsubscribeLiteral),
         };
         if rule.topic_match == TopicMatch::Literal && has_wildcard(topic) {
-            if !self.is_decided_before(rule, pattern, topic) {
-                self.push(rule, literal, topic);
+            let is_repeated = self.seen.contains(&(literal, topic.to_owned()));
+            if is_repeated || self.is_decided_before(rule, pattern, topic) {
+                return;
             }
+            self.push(rule, literal, topic);
             if !rule.allows() {
                 self.push(rule, pattern, &shared(topic));
             }

@@ -1,6 +1,7 @@
 //! Checks of names and topics, each with the sentence that says what to change. They repeat what
 //! the schemas say, for objects that were stored before or beside them. Pure.
 
+use broker_policy::placeholder::{Mistake, foreign};
 use mqtt_protocol::topic::{has_wildcard, validate_filter};
 
 use super::ROLE_PREFIX;
@@ -112,6 +113,9 @@ pub fn check_topic(topic: &str) -> Result<(), String> {
             "{topic:?}: write the topic without $share/<group>/; who may subscribe to a filter may \
              share it"
         ));
+    }
+    if let Some(level) = foreign(topic) {
+        return Err(Mistake::Foreign(level.to_owned()).to_string());
     }
     let is_part = |level: &str| level.len() > 2 && (level.contains("%u") || level.contains("%c"));
     if levels.any(is_part) {

@@ -13,7 +13,7 @@ use super::acl_entries::acl_entries;
 use super::check::check_group;
 use super::conflict::{Contribution, find_conflicts};
 use super::problem::{Problem, ProblemReason};
-use super::rule::{check_rules, hold_back_replay};
+use super::rule::{check_rules, hold_back_replay, prefix_notes};
 use super::subjects::{Directory, Subjects};
 use super::users::{CompiledUser, compile_users};
 use super::{
@@ -145,6 +145,7 @@ fn contributions<'a>(
         if let Some(reason) = holds_back_replay {
             facts.problems.extend(hold_back_replay(&mut rules, reason));
         }
+        facts.notes.extend(prefix_notes(&rules));
         facts.subjects = subjects.users.len();
         contributions.push(Contribution { name, rules, subjects });
         all_facts.insert(name.to_owned(), facts);

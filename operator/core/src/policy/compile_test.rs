@@ -377,10 +377,38 @@ spec:
         ("t/+", false),
         ("$share/x/t/+", false),
         ("t/1", true),
-        // What the filter covers is denied with it, below a share name only.
-        ("$share/x/t/1", false),
+        ("$share/x/t/1", true),
+        ("$share/x/$aws/#", false),
         ("$share/x/u/1", true),
     ] {
         assert_eq!(user.allows(Action::Subscribe, filter), expected, "{filter}");
+    }
+}
+
+#[test]
+fn a_deny_with_another_brokers_placeholder_works_or_is_reported_and_denies_more() {
+    for (topic, said, allowed) in [
+        ("f/${username}", "", "f/c f/x"),
+        ("f/{username}", "", "f/c f/x"),
+        ("f/${clientid}", "", "f/a f/x"),
+        ("f/${{clientid}}", "", "f/a f/x"),
+        ("f/${iot:ClientId}", "", "f/a f/x"),
+        ("f/${cert_common_name}", "unsupported placeholder", ""),
+        ("f/dev-${username}", "unsupported placeholder", ""),
+        ("%m/${username}", "unsupported placeholder", "f/c f/x"),
+        ("$delayed/+/f/a", "behind $delayed/", "f/a f/c f/x"),
+    ] {
+        let objects = Objects::from_yaml(&format!(
+            "kind: MqttCluster\nspec: {{policy: {{defaultAccess: {{publish: Allow}}}}}}\n---\n\
+             kind: MqttUser\nmetadata: {{name: a}}\nspec: {{clusterRef: {{name: fleet}}}}\n---\n\
+             kind: MqttAcl\nmetadata: {{name: r}}\nspec: {{clusterRef: {{name: fleet}}, \
+             subjects: [{{user: a}}], rules: [{{effect: Deny, actions: [Publish], topics: ['{topic}']}}]}}"
+        ));
+        let facts = facts(&objects.compile());
+        assert!(facts.contains(said) && facts.contains("rules[0]") != said.is_empty(), "{facts}");
+        let (user, mut topics) =
+            (objects.policy().authorizer(Some("a"), "c"), vec!["f/a", "f/c", "f/x"]);
+        topics.retain(|topic| user.allows(Action::Publish, topic));
+        assert_eq!(topics.join(" "), allowed, "{topic}");
     }
 }

@@ -110,7 +110,7 @@ impl<'a> Claims<'a> {
                 // A literal with wildcards decides over that one filter only.
                 let is_literal = rule.topic_match == TopicMatch::Literal;
                 let wide = |t: &&str| !is_literal || !mqtt_protocol::topic::has_wildcard(t);
-                for topic in rule.topics.iter().copied().filter(wide) {
+                for topic in rule.topics.iter().map(AsRef::as_ref).filter(wide) {
                     let claim = Claim { at: (acl, position), index: rule.index, topic };
                     claims.add(rule, claim);
                 }

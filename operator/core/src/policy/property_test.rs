@@ -1,7 +1,7 @@
 //! The compiled policy against the order of rules as the resources tell it.
 
 use broker_policy::{Action, Policy, Record};
-use mqtt_protocol::topic::{covers, has_wildcard, matches};
+use mqtt_protocol::topic::{covers, matches};
 use operator_api::acl::{
     AclRule, Effect, MqttAclSpec, RuleAction, Subject, TopicMatch, UserSelector,
 };
@@ -206,12 +206,7 @@ fn speaks_of(
     let unshared = topic.strip_prefix("$share/g/");
     let is_filter = matches!(action, RuleAction::Subscribe | RuleAction::Unsubscribe);
     if rule.match_ == TopicMatch::Literal {
-        let speaks_of_shared = |unshared: &str| {
-            let is_wide = has_wildcard(own);
-            own == unshared && !is_wide
-                || is_wide && rule.effect == Effect::Deny && covers(own, unshared)
-        };
-        return own == topic || unshared.is_some_and(speaks_of_shared);
+        return own == unshared.unwrap_or(topic);
     }
     let mut levels = Vec::new();
     for level in own.split('/') {

@@ -1,7 +1,9 @@
 //! The rules of one MqttAcl: what of them is valid, in evaluation order. Pure.
 
+use std::borrow::Cow;
 use std::cmp::Reverse;
 
+use broker_policy::placeholder::{self, Mistake};
 use operator_api::MqttAcl;
 use operator_api::acl::{AclRule, Effect, RuleAction, TopicMatch};
 
@@ -17,7 +19,7 @@ pub(super) struct ValidRule<'a> {
     pub(super) index: usize,
     pub(super) effect: Effect,
     pub(super) actions: Vec<RuleAction>,
-    pub(super) topics: Vec<&'a str>,
+    pub(super) topics: Vec<Cow<'a, str>>,
     pub(super) topic_match: TopicMatch,
     pub(super) priority: i32,
 }
@@ -58,29 +60,46 @@ fn check_rule<'a>(index: usize, rule: &'a AclRule, problems: &mut Vec<Problem>) 
         );
         actions.retain(|action| is_subscription(*action));
     }
-    let mut topics = Vec::new();
+    let (mut topics, mut topic_match) = (Vec::new(), rule.match_);
     for (position, topic) in rule.topics.iter().enumerate() {
         let field = format!(".topics[{position}]");
-        if let Err(message) = check_topic(topic) {
+        let mut topic = Cow::Borrowed(topic.as_str());
+        if !is_literal && placeholder::foreign(&topic).is_some() {
+            topic = placeholder::translated(&topic).into();
+        }
+        if let Some(level) = placeholder::foreign(&topic) {
+            let mistake = Mistake::Foreign(level.to_owned()).to_string();
+            report(ProblemReason::InvalidTopic, &field, &mistake);
+            if rule.effect == Effect::Allow {
+                continue;
+            }
+            // Another MqttAcl, or the default access, may allow what this was meant to deny.
+            (topic, topic_match) = (placeholder::widened(&topic).into(), TopicMatch::Pattern);
+        }
+        if let Err(message) = check_topic(&topic) {
             report(ProblemReason::InvalidTopic, &field, &message);
-        } else if is_literal && has_name_level(topic) {
+        } else if is_literal && has_name_level(&topic) {
             let message = format!(
                 "{topic:?}: %u and %c stand for names only where match is Pattern; change one of \
                  the two"
             );
             report(ProblemReason::InvalidTopic, &field, &message);
         } else {
-            topics.push(topic.as_str());
+            topics.push(topic);
         }
     }
-    ValidRule {
-        index,
-        effect: rule.effect,
-        actions,
-        topics,
-        topic_match: rule.match_,
-        priority: rule.priority,
-    }
+    ValidRule { index, effect: rule.effect, actions, topics, topic_match, priority: rule.priority }
+}
+
+/// A note for each Deny that names a prefix which brokers remove before they authorise.
+pub(super) fn prefix_notes(rules: &[ValidRule<'_>]) -> impl Iterator<Item = String> {
+    rules.iter().filter(|rule| !rule.allows()).filter_map(|rule| {
+        let is_named = |prefix: &&str| rule.topics.iter().any(|topic| topic.starts_with(*prefix));
+        let (index, prefix) = (rule.index, ["$delayed/", "$stream/"].into_iter().find(is_named)?);
+        Some(format!(
+            "spec.rules[{index}]: ACLs apply to the topic behind {prefix}; deny that topic"
+        ))
+    })
 }
 
 /// Takes the action `Replay` out of the rules, and says so if one has it. Nobody may replay then.

@@ -62,12 +62,12 @@ fn acls(policy: &Policy, role: &Role, username: Option<&str>, report: &mut Repor
         (AclType::UnsubscribePattern, defaults.unsubscribe),
     ] {
         if acls.iter().any(|acl| acl.acl_type == acl_type && acl.topic.starts_with(['#', '+'])) {
-            acls.push(Acl {
+            acls.extend(["$SYS/#", "$share/+/$SYS/#"].map(|topic| Acl {
                 acl_type,
-                topic: "$SYS/#".to_owned(),
+                topic: topic.to_owned(),
                 priority: PRIORITY_LIMIT,
                 allow,
-            });
+            }));
         }
     }
     acls

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use broker_policy::{Acl, AclType, DefaultAccess, Role, Substitution};
+use broker_policy::{Acl, AclType, DefaultAccess, Role, Substitution, placeholder};
 use operator_api::acl::{AclRule, Effect, RuleAction, TopicMatch};
 use operator_core::policy::check_topic;
 
@@ -97,6 +97,10 @@ fn topic(
     is_default: bool,
     report: &mut Report,
 ) -> Option<(String, bool)> {
+    if acl.allow && placeholder::foreign(&acl.topic).is_some() {
+        // The file's reader has reported it. In an MqttAcl it could begin to grant access.
+        return None;
+    }
     let is_literal = acl.acl_type.is_literal();
     let substitution = if is_literal { Substitution::Nowhere } else { role.substitution };
     let (mut is_exact, mut needs_user) = (true, false);
