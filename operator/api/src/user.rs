@@ -146,8 +146,8 @@ pub struct PasswordAuthentication {
     /// `mqtt.dunlin.io/watch=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub secret_ref: Option<SecretKeyRef>,
-    /// As `secretRef`, for a password of which only the hash is known: `$7$`, `$6$` or `$argon2id$`,
-    /// as Mosquitto writes them. The user's own Secret then holds no password.
+    /// As `secretRef`, for a password of which only the hash is known: bcrypt, Argon2, PBKDF2, or
+    /// Mosquitto's `$7$` and `$6$`. The user's own Secret then holds no password.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hash_secret_ref: Option<SecretKeyRef>,
     /// Whether clients may also prove the password by SCRAM-SHA-256 (MQTT 5.0), without sending it. The

@@ -48,7 +48,7 @@ pub struct PasswordFile {
 
 /// Reads a password file; `path` is how messages name it.
 pub fn read_password_file(path: &str, text: &str) -> PasswordFile {
-    read_hashes(path, text, PasswordHash::parse)
+    read_hashes(path, text, PasswordHash::parse_any)
 }
 
 /// Reads the hash of one line.
@@ -140,7 +140,7 @@ fn entry(line: &str, parse: ParseHash) -> Result<PasswordEntry, String> {
             username: username.to_owned(),
             password: StoredPassword::Hash(hash),
         }),
-        Err(PasswordError::UnknownForm) => Err(format!(
+        Err(PasswordError::UnknownForeignForm) if !text.starts_with(['$', '{']) => Err(format!(
             "the password of user {username:?} is not hashed; run mosquitto_passwd -U on the file"
         )),
         Err(error) => Err(format!("user {username:?}: {error}")),
@@ -151,5 +151,5 @@ fn entry(line: &str, parse: ParseHash) -> Result<PasswordEntry, String> {
 fn has_colon_in_name(rest: &str) -> bool {
     rest.trim_end()
         .rsplit_once(':')
-        .is_some_and(|(_, hash)| PasswordHash::parse(hash.trim()).is_ok())
+        .is_some_and(|(_, hash)| PasswordHash::parse_any(hash.trim()).is_ok())
 }

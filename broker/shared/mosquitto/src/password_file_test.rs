@@ -80,3 +80,16 @@ fn a_user_has_at_most_one_line_of_each_kind() {
         ]
     );
 }
+
+#[test]
+fn a_bcrypt_hash_is_read_and_an_unknown_scheme_is_not_taken_for_a_plain_password() {
+    for version in ["2a", "2b", "2y"] {
+        let text = format!(
+            "a:${version}$04$RvJrUyeB4wMraPZjxgddFOKaGCeXS266rp81Ndql0XxuMaHY.9VS.\r\nb:$apr1$salt$hash\n"
+        );
+        let file = read_password_file("passwd", &text);
+        let StoredPassword::Hash(hash) = &file.entries[0].password else { panic!("no hash") };
+        assert!(hash.verify(b"secret") && !hash.verify(b"wrong"));
+        assert!(file.warnings[0].message.contains("not bcrypt"), "{:?}", file.warnings);
+    }
+}

@@ -46,6 +46,12 @@ impl UserCredential {
         first.or_else(known).map_or(Self::Certificate, Self::CertificateSince)
     }
 
+    /// Whether it is a password hash that brokers below feature level 4 can't read.
+    #[must_use]
+    pub fn has_foreign_hash(&self) -> bool {
+        matches!(self, Self::Password(hash, _) if !hash.is_mosquitto_form())
+    }
+
     /// The same with all certificates of the name.
     #[must_use]
     pub fn undated(self) -> Self {
@@ -112,7 +118,7 @@ pub fn given_hash(user: &MqttUser, given: Option<&[u8]>) -> Result<Option<Passwo
         return Ok(None);
     };
     let text = String::from_utf8_lossy(given.unwrap_or_default());
-    PasswordHash::parse(text.trim()).map(Some).map_err(|error| {
+    PasswordHash::parse_any(text.trim()).map(Some).map_err(|error| {
         Problem::new(ProblemReason::CredentialsMissing, format!("Secret {}: {error}", secret.name))
     })
 }

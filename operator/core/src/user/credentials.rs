@@ -171,7 +171,7 @@ pub fn stored_certificates_since(data: &SecretData) -> Option<Timestamp> {
 #[must_use]
 pub fn stored_password(data: &SecretData) -> Option<(PasswordHash, Option<ScramCredential>)> {
     let text = |key: &str| std::str::from_utf8(data.get(key)?).ok();
-    let hash = PasswordHash::parse(text(PASSWORD_HASH)?).ok()?;
+    let hash = PasswordHash::parse_any(text(PASSWORD_HASH)?).ok()?;
     Some((hash, text(SCRAM).and_then(|text| ScramCredential::parse(text).ok())))
 }
 

@@ -210,16 +210,13 @@ pub(super) fn variant(value: impl std::fmt::Debug) -> String {
     format!("{value:?}")
 }
 
-/// An MqttUser takes only Mosquitto's hashes. The plugin's default is one of them by another name.
-pub(super) fn convert_hashes(records: &mut [Record], report: &mut Report) {
+/// The plugin's default hash is Mosquitto's `$7$` by another name. In that form it can be exported.
+pub(super) fn convert_hashes(records: &mut [Record]) {
     for record in records {
         let Record::Client(client) = record else { continue };
-        let Some(hash) = &client.password else { continue };
-        client.password =
-            PasswordHash::parse(&hash.as_str().replacen("PBKDF2$sha512$", "$7$", 1)).ok();
-        if client.password.is_none() {
-            let text = "These users of go-auth need new passwords. Only Argon2id, and PBKDF2 with SHA-512 and a key of 64 bytes, are imported";
-            report.about(Gap, text, &client.username);
+        let Some(hash) = &mut client.password else { continue };
+        if let Ok(same) = PasswordHash::parse(&hash.as_str().replacen("PBKDF2$sha512$", "$7$", 1)) {
+            *hash = same;
         }
     }
 }

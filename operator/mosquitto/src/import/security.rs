@@ -101,7 +101,7 @@ pub(super) fn read(
         report.about(if is_denial { Wider } else { Gap }, "These entries can't be used", warning);
     }
     if go_auth.is_some() {
-        go_auth::convert_hashes(&mut read.records, report);
+        go_auth::convert_hashes(&mut read.records);
     }
     if has_certificates {
         report.add(Gap, "Each certificate needs an MqttUser. Add those that are neither in the rights nor in mosquitto.db");

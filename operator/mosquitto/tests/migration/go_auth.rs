@@ -30,8 +30,8 @@ fn import(lines: &str, users: &str, acl: &str) -> Imported {
 
 #[test]
 fn the_files_are_imported_and_unsupported_backends_are_named() {
-    let bcrypt = format!("old:$2a$10${}\n", ".".repeat(53));
-    let users = passwords(&["a"]).replace("$7$", "PBKDF2$sha512$") + &bcrypt;
+    let bcrypt = "old:$2y$04$RvJrUyeB4wMraPZjxgddFOKaGCeXS266rp81Ndql0XxuMaHY.9VS.\n";
+    let users = passwords(&["a"]).replace("$7$", "PBKDF2$sha512$") + bcrypt;
     let acl =
         "topic read all/%u\ntopic deny own/secret\nuser a\ntopic own/#\ntopic subscribe other\n";
     let text_salt = users.replace("dHdlbHZlIGJ5dGVz", "twelve bytes");
@@ -41,13 +41,15 @@ fn the_files_are_imported_and_unsupported_backends_are_named() {
         );
         let there = import(&lines, &users, acl);
         let policy = policy(&there.manifests);
-        assert!(policy.client("a").unwrap().password.as_ref().unwrap().verify(b"secret"));
+        for user in ["a", "old"] {
+            assert!(policy.client(user).unwrap().password.as_ref().unwrap().verify(b"secret"));
+        }
         let topics = ["all/a", "own/x", "own/secret", "other", "all/b"];
         let may =
             |action| topics.map(|topic| policy.authorizer(Some("a"), "c").allows(action, topic));
         assert_eq!(may(Receive), [true, true, false, false, false]);
         assert_eq!(may(Subscribe), [true, true, false, true, false]);
-        assert_says(&there.report, Gap, &["\"mongo\"", "need new passwords", "`old`"]);
+        assert_says(&there.report, Gap, &["\"mongo\""]);
     }
 }
 

@@ -172,7 +172,7 @@ impl Reader {
                 format!("$7${iterations}${salt}${hash}")
             }
         };
-        match PasswordHash::parse(&encoded) {
+        match PasswordHash::parse_any(&encoded) {
             Ok(hash) => Some(hash),
             Err(error) => {
                 self.skip(path, format!("{what}, password"), error);

@@ -35,7 +35,9 @@ pub enum PasswordError {
     #[error("the password hash is not $7$, $6$ or $argon2id$; write one of these forms")]
     UnknownForm,
     /// None of the forms of [`PasswordHash::parse_any`].
-    #[error("the password hash is not bcrypt, Argon2, PBKDF2 or $6$; write one of these forms")]
+    #[error(
+        "the password hash is not bcrypt, Argon2, PBKDF2, $7$ or $6$; write one of these forms"
+    )]
     UnknownForeignForm,
     /// A part is missing or is not what it should be.
     #[error("the password hash is malformed: check its {part}")]
