@@ -11,7 +11,6 @@ use crate::codec::packet::Publish;
 use crate::codec::{PacketType, PublishHeader, ReasonCode};
 use crate::connection::ConnectionSlot;
 use crate::durable_sessions::{Loss, Undelivered};
-use crate::engine::delayed;
 use crate::engine::outgoing::Outgoing;
 use crate::router::{Message, Route};
 use crate::session::SessionSlot;
