@@ -132,3 +132,17 @@ fn a_written_document_reads_back_as_the_same_policy() {
     let pump = again.authorizer(Some("pump/17"), "pump-17");
     assert!(pump.allows(Action::Publish, "fleet/pump/17/telemetry/x"));
 }
+
+#[test]
+fn the_notation_of_a_number_makes_no_difference() {
+    let read = |number: &str| {
+        let client = format!(r#": {number}, "dunlin": {{"quotas": {{"connections": {number}}}}},"#);
+        let text = FORM_2_0.replace(": 101,", &client).replace(": 5}", &format!(": {number}}}"));
+        let text = text.replacen('{', &format!(r#"{{"changeIndex": {number},"#), 1);
+        let imported = import(&text).unwrap();
+        (imported.records, imported.skipped, imported.change_index)
+    };
+    for number in ["101.0", "1.01e2", "1010E-1"] {
+        assert_eq!(read(number), read("101"), "{number}");
+    }
+}

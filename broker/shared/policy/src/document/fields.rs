@@ -46,3 +46,15 @@ pub fn allows(acl: &Map<String, Value>) -> bool {
 pub fn flag(object: &Map<String, Value>, name: &str) -> Option<bool> {
     field(object, name).and_then(Value::as_bool)
 }
+
+/// Turns every number into an integer. Mosquitto's parser reads `101.0` and `1.01e2` as 101.
+pub(super) fn truncate_numbers(value: &mut Value) {
+    match value {
+        Value::Number(number) if number.is_f64() => {
+            *number = (number.as_f64().unwrap_or_default() as i64).into();
+        }
+        Value::Array(items) => items.iter_mut().for_each(truncate_numbers),
+        Value::Object(fields) => fields.values_mut().for_each(truncate_numbers),
+        _ => {}
+    }
+}

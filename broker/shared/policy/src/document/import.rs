@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use super::DocumentForm;
-use super::fields::{allows, field, flag, objects, priority, text, texts};
+use super::fields::{allows, field, flag, objects, priority, text, texts, truncate_numbers};
 use crate::password::PasswordHash;
 use crate::record::{
     AccessKind, Acl, AclType, Client, ClientIdPattern, DefaultAccess, Group, GroupMembership,
@@ -59,8 +59,9 @@ pub struct SkippedEntry {
 /// # Errors
 /// The document as a whole is unreadable; a single bad entry is skipped instead.
 pub fn import(json: &str) -> Result<Imported, DocumentError> {
-    let value: Value =
+    let mut value: Value =
         serde_json::from_str(json).map_err(|source| DocumentError::NotJson { source })?;
+    truncate_numbers(&mut value);
     let document = value.as_object().ok_or(DocumentError::NotAnObject)?;
     let mut reader = Reader::default();
     reader.read_roles(document);
