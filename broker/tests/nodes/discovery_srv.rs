@@ -28,7 +28,7 @@ async fn srv_records_give_each_peer_its_port_and_a_bad_record_hides_no_other() {
     };
     let ca = PeerCa::new();
     let (a, b, c) = (peer(&ca, 1, "a").await, peer(&ca, 2, "b").await, peer(&ca, 3, "c").await);
-    let records = [&a, &b, &c].map(|end| ("node.test", end.links.local_address().port()));
+    let records = [&a, &b, &c].map(|end| ("node.test", end.address.port()));
     let mut server = serve(&[records[0], records[1], ("gone.test", 1)]);
     let srv =
         |name: &str| Discovery::srv(SrvPeers { name: name.into(), nameservers: vec![address] });

@@ -8,9 +8,10 @@ use std::path::PathBuf;
 const LEFT_OUT_FILE: &str = "DUNLIN_TEST_LEFT_OUT";
 
 /// Programs whose Debian package has another name.
-const PACKAGES: [(&str, &[&str]); 12] = [
+const PACKAGES: [(&str, &[&str]); 13] = [
     ("age", &["age-keygen"]),
     ("default-jre-headless", &["java"]),
+    ("dnsmasq-base", &["dnsmasq"]),
     ("etcd-server", &["etcd"]),
     ("ldap-utils", &["ldapmodify"]),
     ("lld", &["wasm-ld"]),
