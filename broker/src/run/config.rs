@@ -169,6 +169,7 @@ pub(super) fn engine(config: &Config) -> EngineConfig {
         redirect: config.redirect.clone(),
         queued_bytes_share: share(config.sessions.queued_bytes_total_max),
         queued_messages_share: share(config.sessions.queued_messages_total_max),
+        clients_max: config.limits.clients_max,
         listener_rates: listener_rates(config),
         listeners: unless_default(config.listeners.iter().map(|it| it.mqtt.clone()).collect()),
         durability_rules: config.durability_rules.iter().map(durability_rule).collect(),

@@ -147,7 +147,9 @@ impl Worker {
                 }
             }
             Effect::Claim { connection, client_id, clean_start } => {
-                self.hub.push(ToHub::Claim { worker, connection, client_id, clean_start });
+                let claims_max = self.engine.borrow().claims_max(&client_id);
+                let claim = ToHub::Claim { worker, connection, client_id, clean_start, claims_max };
+                self.hub.push(claim);
             }
             Effect::Withdraw { connection, client_id } => {
                 self.hub.push(ToHub::Withdraw { worker, connection, client_id });

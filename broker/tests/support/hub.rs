@@ -43,7 +43,7 @@ impl Hub {
 
     async fn take(&mut self, message: ToHub) {
         match message {
-            ToHub::Claim { worker, connection, client_id, clean_start } => {
+            ToHub::Claim { worker, connection, client_id, clean_start, .. } => {
                 self.claims += 1;
                 let claim = Claim { term: 1, seq: self.claims };
                 let before = self.holders.insert(client_id.clone(), (worker, claim));

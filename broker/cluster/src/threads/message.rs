@@ -92,6 +92,8 @@ pub enum ToHub {
         client_id: ClientId,
         /// Whether an earlier session is to be discarded.
         clean_start: bool,
+        /// How many identifiers the broker may hold, this one included; `None` is unlimited.
+        claims_max: Option<u32>,
     },
     /// The connection has gone that a [`ToHub::Claim`] was for; it is answered all the same.
     Withdraw {

@@ -21,6 +21,15 @@ use crate::session::{
 use crate::types::{ClientId, ConnectionId, Millis};
 
 impl Engine {
+    /// How many Client Identifiers the broker may hold when this client claims its own: what the
+    /// offline durable sessions leave of `limits.clients_max`. `None` if no limit applies.
+    #[must_use]
+    pub fn claims_max(&self, client_id: &ClientId) -> Option<u32> {
+        let max = self.config.clients_max;
+        (max > 0 && !self.durable.has_durable_session(client_id))
+            .then(|| max.saturating_sub(self.durable.offline_sessions()))
+    }
+
     /// Answers [`Effect::Claim`]. If the connection is gone, the session stays, offline.
     pub fn claimed(&mut self, now: Millis, connection: ConnectionId, outcome: ClaimOutcome) {
         if let Some(client_id) = self.orphaned_claims.remove(&connection) {
@@ -41,6 +50,9 @@ impl Engine {
             }
             ClaimOutcome::Superseded => {
                 self.end_claim(now, connection, ReasonCode::ServerBusy);
+            }
+            ClaimOutcome::LimitReached => {
+                self.end_claim(now, connection, ReasonCode::QuotaExceeded);
             }
             ClaimOutcome::Unavailable => {
                 self.end_claim(now, connection, ReasonCode::ServerUnavailable);

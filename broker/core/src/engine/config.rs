@@ -33,6 +33,8 @@ pub struct EngineConfig {
     pub queued_bytes_share: u64,
     /// Its share of `sessions.queued_messages_total_max`.
     pub queued_messages_share: u64,
+    /// `limits.clients_max`; 0 is unlimited.
+    pub clients_max: u32,
     /// How fast the clients of each listener may publish, by its number; empty where none is
     /// limited.
     pub listener_rates: Arc<[ListenerRates]>,
@@ -69,6 +71,7 @@ impl Default for EngineConfig {
             redirect: Redirect::default(),
             queued_bytes_share: 1 << 30,
             queued_messages_share: u64::MAX,
+            clients_max: 0,
             listener_rates: Arc::default(),
             listeners: Arc::default(),
             rewrites: Arc::default(),

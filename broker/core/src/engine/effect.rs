@@ -348,6 +348,8 @@ pub enum ClaimOutcome {
     },
     /// A newer connection took the identifier meanwhile: CONNACK 0x89.
     Superseded,
+    /// The broker has reached `limits.clients_max`: CONNACK 0x97.
+    LimitReached,
     /// There is no arbiter: CONNACK 0x88.
     Unavailable,
 }

@@ -200,6 +200,10 @@ pub struct Limits {
     /// Network Connections in all. 0 (default): as many as there may be open files, so that who is
     /// beyond is told so rather than left in the kernel's backlog.
     pub connections_max: u32,
+    /// Connected clients and the sessions of disconnected ones together. A client that has a session
+    /// can always reconnect. 0 (default): any number.
+    #[serde(skip_serializing_if = "is_default")]
+    pub clients_max: u32,
     /// Network Connections of one address. 0 (default): any number, as whole sites stand behind one
     /// address.
     pub connections_per_address_max: u32,

@@ -308,7 +308,8 @@ fn limits_of_the_whole_broker_are_those_of_the_process() {
     assert_eq!(set.config.listeners[0].limits.connections, 5);
     assert!(set.warnings[0].message.contains("publishers wait"), "{:?}", set.warnings);
     let clients = of("global_max_connections 7\nglobal_max_clients 4").config;
-    assert_eq!((clients.limits.connections_max, clients.sessions.durable_max), (4, 4));
+    assert_eq!((clients.limits.connections_max, clients.limits.clients_max), (7, 4));
+    assert_eq!(clients.sessions.durable_max, 4);
     assert_eq!(of("").config.sessions.subscriptions_max, 10_000_000);
     let small = of("memory_limit 1000");
     assert_eq!(small.config.limits.memory_bytes_max, 64 << 20);

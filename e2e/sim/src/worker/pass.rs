@@ -91,7 +91,13 @@ impl Worker {
                 }
             }
             Effect::Claim { connection, client_id, clean_start } => {
-                self.tell_hub(ToHub::Claim { worker, connection, client_id, clean_start });
+                self.tell_hub(ToHub::Claim {
+                    worker,
+                    connection,
+                    client_id,
+                    clean_start,
+                    claims_max: None,
+                });
             }
             Effect::Withdraw { connection, client_id } => {
                 self.tell_hub(ToHub::Withdraw { worker, connection, client_id });

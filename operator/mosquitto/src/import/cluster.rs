@@ -38,7 +38,7 @@ pub(super) fn build(
     let packet = mqtt.packet_bytes_max;
     report.add(Note, format!("A packet has at most {packet} bytes, and a queue {queued_bytes_max}. Limits of connections count for each broker"));
     let access = |is_allowed| if is_allowed { "Allow" } else { "Deny" };
-    let limits = Limits { connections_max: config.limits.connections_max, ..Limits::default() };
+    let limits = Limits { memory_bytes_max: 0, ..config.limits };
     let spec = json!({
         "version": options.version,
         "replicas": options.replicas,

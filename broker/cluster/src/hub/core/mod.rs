@@ -136,7 +136,12 @@ impl<E: Environment> Core<E> {
 
     fn handle_worker(&mut self, now: Millis, message: ToHub) {
         match message {
-            ToHub::Claim { worker, connection, client_id, clean_start } => {
+            ToHub::Claim { worker, connection, client_id, clean_start, claims_max } => {
+                if claims_max.is_some_and(|max| self.claims.would_exceed(&client_id, max)) {
+                    let outcome = ClaimOutcome::LimitReached;
+                    self.tell_worker(worker.0.into(), ToWorker::Claimed { connection, outcome });
+                    return;
+                }
                 let place = ConnectionPlace { worker: WorkerIndex(worker.0), connection };
                 self.claims.claim(now, place, &client_id, clean_start);
             }

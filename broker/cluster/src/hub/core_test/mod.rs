@@ -141,7 +141,10 @@ impl Pair {
     fn claim(&mut self, id: NodeId, worker: u8, connection: u64) {
         let (worker, connection) = (WorkerId(worker), ConnectionId(connection));
         let client_id = ClientId::new("x");
-        self.handle_worker(id, ToHub::Claim { worker, connection, client_id, clean_start: false });
+        self.handle_worker(
+            id,
+            ToHub::Claim { worker, connection, client_id, clean_start: false, claims_max: None },
+        );
     }
 
     /// The claim that a connection was granted, and the session that came with it.

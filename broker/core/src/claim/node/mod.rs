@@ -85,6 +85,12 @@ impl<S> NodeClaims<S> {
         self.entries.is_empty()
     }
 
+    /// Whether a claim of this identifier would add one beyond `max`.
+    #[must_use]
+    pub fn would_exceed(&self, client_id: &ClientId, max: u32) -> bool {
+        self.len() >= max as usize && !self.entries.contains_key(client_id)
+    }
+
     /// Connections that wait for their claim.
     #[cfg(test)]
     pub(super) fn pending_count(&self) -> usize {

@@ -202,7 +202,11 @@ impl Engine {
         let Some(view) = &session.durable else { return };
         let (attachment, sent_to) = (view.attachment, view.next_seq.saturating_sub(1));
         let has_group = session.subscriptions.iter().any(|one| is_shared(&one.filter));
-        let is_quiet = !view.has_will && !has_group && session.expiry_seconds > 0;
+        // Until the commit, `limits.clients_max` counts the client neither as online nor as offline.
+        let is_quiet = !view.has_will
+            && !has_group
+            && session.expiry_seconds > 0
+            && self.config.clients_max == 0;
         let drops_will = view.has_will && fate == WillFate::Dropped;
         let (client_id, claim) = (session.client_id.clone(), session.claim);
         let expiry_seconds = Some(session.expiry_seconds);
@@ -274,6 +278,11 @@ impl DurablePart {
     pub(in crate::engine) fn has_durable_session(&self, client_id: &ClientId) -> bool {
         let durable = self.get();
         durable.is_some_and(|durable| durable.store.contains(client_id.as_str()))
+    }
+
+    pub(in crate::engine) fn offline_sessions(&self) -> u32 {
+        let count = self.get().map_or(0, |durable| durable.store.totals().away.sessions);
+        u32::try_from(count).unwrap_or(u32::MAX)
     }
 
     /// Whether the state compares the claims of connections.

@@ -66,11 +66,10 @@ impl Translator<'_> {
             };
             self.warn(Some(&setting.at), format!("memory_limit: {what}"));
         }
-        // Sessions without connection count among the clients: `sessions` limits those.
-        let connections = ["global_max_connections", "global_max_clients"];
-        let connections = connections.into_iter().filter_map(positive).min();
+        let count = |name| positive(name).map_or(0, |n| u32::try_from(n).unwrap_or(u32::MAX));
         Limits {
-            connections_max: connections.map_or(0, |n| u32::try_from(n).unwrap_or(u32::MAX)),
+            connections_max: count("global_max_connections"),
+            clients_max: count("global_max_clients"),
             memory_bytes_max,
             ..Limits::default()
         }
