@@ -56,6 +56,12 @@ async fn a_given_hash_is_enforced_and_stays_when_its_secret_is_spoiled() {
     let running = world.start();
     world.until("the user is ready", |world| World::is_ready(&world.user("old"))).await;
     assert!(world.secret("old-mqtt")["data"]["password"].is_null());
+    let hash = PasswordHash::parse_any(&format!("$2b$04${}", ".".repeat(53))).unwrap();
+    give(hash.as_str());
+    let has_bcrypt = |world: &World| {
+        Policy::from(world.brokers.policy()).client("old").unwrap().password.as_ref() == Some(&hash)
+    };
+    world.until("the brokers have the bcrypt hash", has_bcrypt).await;
     give("no hash");
     let says_why =
         |world: &World| World::message(&world.user("old"), "CredentialsIssued").contains("$7$");

@@ -126,6 +126,8 @@ pub enum UserCredential {
     /// A certificate of an outside CA for the key with this digest. The second part says which certificates of the
     /// cluster's own CA still count.
     Pinned(broker_policy::Digest, Box<Self>),
+    /// A password hash that the brokers can't read yet. The user can't connect.
+    HeldBack(ProblemReason),
     /// Not issued yet, or not found: the user has a record, but can't connect.
     Missing,
 }

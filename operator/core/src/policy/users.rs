@@ -127,6 +127,10 @@ fn compile_client(input: &UserInput<'_>, username: &str, problems: &mut Vec<Prob
                 client.certificates_since = Some(since);
             }
         }
+        &UserCredential::HeldBack(reason) => problems.push(Problem::new(
+            reason,
+            "this kind of password hash needs feature level 4: upgrade all brokers",
+        )),
         UserCredential::Missing => problems.push(Problem::new(
             ProblemReason::CredentialsMissing,
             "the user has no credential yet, so no client can connect as it",

@@ -15,8 +15,8 @@ use super::{Coverage, FailureKind, PushFailure, Report, RetrySchedule, Survey};
 use crate::cluster::ValidatedCluster;
 use crate::kinds::{self, Copies, Reports, Stock, Wanted};
 use crate::policy::{
-    CompiledPolicy, Compiler, DATED_CERTIFICATES_LEVEL, EnforcedRecords, Home, PolicyInput,
-    ProblemReason, Progress, Provenances, REPLAY_LEVEL, UserInput,
+    CompiledPolicy, Compiler, DATED_CERTIFICATES_LEVEL, EnforcedRecords, Home, OWNED_RECORDS_LEVEL,
+    PolicyInput, ProblemReason, Progress, Provenances, REPLAY_LEVEL, UserCredential, UserInput,
 };
 
 /// How long statuses may wait for a change to arrive, so that an edit costs one write.
@@ -67,6 +67,10 @@ pub struct Driver {
     is_dated: bool,
     /// Whether an MqttAcl has the action `Replay`.
     names_replay: bool,
+    /// Whether a user has a password hash that needs feature level 4.
+    has_foreign_hashes: bool,
+    /// Why the compiled policy lacks those hashes, if it does.
+    holds_back_hashes: Option<ProblemReason>,
     enforced: EnforcedRecords,
     /// The records of the last push, until every serving broker enforces them.
     sent: Option<RecordSet>,
@@ -96,6 +100,8 @@ impl Driver {
             knows_dates: false,
             is_dated: false,
             names_replay: false,
+            has_foreign_hashes: false,
+            holds_back_hashes: None,
             enforced: EnforcedRecords::default(),
             sent: None,
             coverage: None,
@@ -120,6 +126,14 @@ impl Driver {
                 credential: credential.undated(),
             };
             users = users.into_iter().map(undated).collect();
+        }
+        self.has_foreign_hashes = users.iter().any(|user| user.credential.has_foreign_hash());
+        self.holds_back_hashes = self.why_hashes_wait();
+        if let Some(reason) = self.holds_back_hashes {
+            // Such brokers would refuse the whole change, revocations included.
+            for user in users.iter_mut().filter(|user| user.credential.has_foreign_hash()) {
+                user.credential = UserCredential::HeldBack(reason);
+            }
         }
         self.home = Home {
             namespace: cluster.namespace.clone(),
@@ -244,7 +258,16 @@ impl Driver {
         self.compiled.is_none()
             || self.is_dated != self.wants_dates(cluster)
             || self.compiler.has_sources == cluster.authentication.is_empty()
-            || self.compiler.holds_back_replay != self.why_replay_waits()
+            || self.is_held_back_differently()
+    }
+
+    fn is_held_back_differently(&self) -> bool {
+        self.compiler.holds_back_replay != self.why_replay_waits()
+            || self.holds_back_hashes != self.why_hashes_wait()
+    }
+
+    fn why_hashes_wait(&self) -> Option<ProblemReason> {
+        self.integrations.why_below(OWNED_RECORDS_LEVEL).filter(|_| self.has_foreign_hashes)
     }
 
     fn why_replay_waits(&self) -> Option<ProblemReason> {
@@ -266,7 +289,7 @@ impl Driver {
         let mut levels = survey.answers.values().map(|status| status.cluster_feature_level);
         let is_news = !self.knows_dates && levels.any(|level| level >= DATED_CERTIFICATES_LEVEL);
         self.knows_dates |= is_news;
-        is_news || self.compiler.holds_back_replay != self.why_replay_waits()
+        is_news || self.is_held_back_differently()
     }
 
     /// Notes the revisions that the brokers enforce.

@@ -284,3 +284,21 @@ fn replay_waits_for_its_feature_level_and_the_other_actions_do_not() {
         assert!(!world.driver.learn_level(&world.survey));
     }
 }
+
+#[test]
+fn a_bcrypt_hash_is_held_back_from_brokers_that_would_refuse_the_whole_policy() {
+    let (mut world, user) = (World::new(), user("old"));
+    let hash = broker_policy::PasswordHash::parse_any(&format!("$2b$04${}", ".".repeat(53)));
+    let credential = UserCredential::Password(hash.unwrap(), None);
+    for (level, has_password, reason) in [(3, false, "BrokersTooOld"), (4, true, "Propagating")] {
+        for broker in world.survey.answers.values_mut() {
+            (broker.feature_level, broker.cluster_feature_level) = (level, level);
+        }
+        assert!(world.driver.learn_level(&world.survey));
+        let users = vec![UserInput { user: &user, credential: credential.clone() }];
+        world.driver.compile(&world.cluster, users, Vec::new());
+        let policy = Policy::from(world.driver.due(world.now).unwrap().clone());
+        assert_eq!(policy.client("old").unwrap().password.is_some(), has_password);
+        assert_eq!(world.reason("old"), reason);
+    }
+}
