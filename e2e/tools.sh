@@ -24,6 +24,7 @@ fetch() {
 }
 
 fetch_python() { python3 -m venv . && echo "$1" >requirements.txt && bin/pip install --quiet --disable-pip-version-check -r requirements.txt; }
+fetch_awsiot() { fetch_python "$1"; }
 fetch_node() { echo "$1" >package.json && npm install --no-audit --no-fund --silent; }
 fetch_assemblyscript() { cp "$wildcards"/package*.json . && npm ci --ignore-scripts --no-audit --no-fund --silent; }
 fetch_kafka() {
@@ -35,6 +36,7 @@ fetch_kafka() {
 
 # grpcio-tools brings protoc and Python's protobuf.
 fetch python python3 $'paho-mqtt>=2.1,<3\ngrpcio-tools>=1.70,<2\navro>=1.12,<2'
+fetch awsiot python3 awsiotsdk==1.31.0
 fetch node npm "$(cat e2e/node/package.json)"
 fetch assemblyscript npm "$(cat "$wildcards/package-lock.json")"
 fetch kafka mvn 4.4.0

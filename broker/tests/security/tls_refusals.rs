@@ -58,6 +58,7 @@ fn every_refused_client_has_a_line_that_says_why_and_what_to_do() {
             "-CAfile self.crt -verify_return_error",
             &["the client does not trust who issued the broker's"],
         ),
+        ("-tls1_2 -cipher ECDHE-ECDSA-AES128-GCM-SHA256", &["has an RSA key"]),
         ("-tls1_1 -cipher DEFAULT@SECLEVEL=0", &["neither TLS 1.2 nor 1.3"]),
         ("-tls1_2 -cipher AES128-GCM-SHA256", &["turn on ECDHE"]),
         ("-tls1_2 -cipher ECDHE-RSA-AES128-SHA256", &["turn on ECDHE"]),

@@ -48,7 +48,7 @@ fn a_device_enrols_with_a_token_logs_in_and_renews() {
 fn a_factory_certificate_gets_its_own_name_and_nothing_else() {
     let Some(site) = Site::new() else { return };
     site.folder.run(
-        "request made d-1; sign made factory; ca stranger; request foreign d-1; \
+        "request made d-1/CN=Pumps; sign made factory; ca stranger; request foreign d-1; \
          sign foreign stranger; request own d-1; request other d-2",
     );
     site.enrol("other", &showing("made")).is(403, "use the common name \"d-1\"");

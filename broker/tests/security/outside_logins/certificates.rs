@@ -3,9 +3,12 @@
 use std::io::BufRead as _;
 use std::sync::Arc;
 
-use broker_config::{CertificateSource, ClientCertificates, RawListener, RawSource};
+use broker_config::{
+    CertificateField, CertificateIdentity, CertificateSource, ClientCertificates, RawListener,
+    RawSource,
+};
 use broker_policy::{Digest, Policy, Record};
-use rcgen::{KeyPair, PublicKeyData as _};
+use rcgen::{KeyPair, PublicKeyData as _, SanType};
 use rustls::ClientConfig;
 use test_kit::certificates::{ALWAYS, Ca, named};
 
@@ -180,4 +183,70 @@ fn a_ca_that_serves_others_too_admits_only_the_keys_that_own_users_pin() {
     pin(&first, &next);
     assert_eq!(end_of(connected), 0x98);
     assert_eq!(show(&broker, "secure", &valve).err(), Some(Some(0x86)));
+}
+
+#[test]
+fn a_spiffe_id_names_its_client_also_after_resumption_and_never_widens_an_acl() {
+    let factory = Factory::new();
+    factory.publish(&[]);
+    let (mut source, pattern) = (factory.source(), Some("spiffe://plant/*".into()));
+    source.certificates.as_mut().unwrap().identity =
+        Some(CertificateIdentity { field: CertificateField::Uri, pattern });
+    let broker = broker([source]);
+    let device = |id: &str| {
+        let mut params = named("", &[], ALWAYS);
+        params.distinguished_name = rcgen::DistinguishedName::new();
+        params.subject_alt_names = vec![SanType::URI(format!("spiffe://{id}").try_into().unwrap())];
+        let leaf = factory.authority.issue(&params);
+        broker.pki.showing(leaf.chain, leaf.key)
+    };
+    let first = device("plant/d-1");
+    for is_resumed in [false, true] {
+        let mut client = show(&broker, "secure", &first).unwrap();
+        assert_eq!(client.is_resumed(), is_resumed);
+        assert!(may_publish(&mut client, "pumps/d-1/x") && !may_publish(&mut client, "pumps/d-2"));
+    }
+    for id in ["plant/d-1/x", "plant/+", "plant/#"] {
+        let mut client = show(&broker, "secure", &device(id)).unwrap();
+        assert!(!may_publish(&mut client, "pumps/d-1/x"), "{id}");
+    }
+    assert_eq!(show(&broker, "secure", &device("plant/pump")).err(), Some(Some(0x87)));
+    for stranger in [device("office/d-1"), factory.device(&broker, "d-1")] {
+        assert_eq!(show(&broker, "secure", &stranger).err(), Some(None));
+    }
+}
+
+#[test]
+fn the_aws_device_sdk_connects_with_each_kind_of_certificate_and_with_a_password() {
+    let python = test_kit::tool("awsiot/bin/python").filter(|_| test_kit::has(&["openssl"]));
+    let Some(python) = python else { return };
+    let works =
+        test_kit::Openssl::works("issue ec; issue valve; KEY='-nodes -newkey rsa:2048'; issue rsa");
+    let ca = CertificateSource { ca_file: works.path("ca.crt"), ..CertificateSource::default() };
+    let broker = broker([RawSource { certificates: Some(ca), ..source(1) }]);
+    let own = operator_pki::LeafRequest::client("pump", std::time::Duration::from_secs(86_400));
+    broker.pki.write_leaf("pump", &own);
+
+    let before = rights(&["pump"]);
+    let key = KeyPair::from_pem(&works.text("valve.key")).unwrap().subject_public_key_info();
+    let mut valve = before.client("pump").unwrap().clone();
+    (valve.username, valve.pinned_key) = ("valve".into(), Some(Digest::of(&key).into()));
+    let records = before.records().records().map(|record| (**record).clone());
+    let pinned = Policy::from_records(records.chain([Record::Client(valve)])).unwrap();
+    broker.change_policy(&before, &pinned);
+    broker.until_enforced(&pinned.revision().to_string());
+
+    let admitted = ["pump::", "pump:pump:", "ec::", "rsa::", "valve::", ":pump:secret"];
+    let refused = [":pump:wrong", "ec:pump:"];
+    std::fs::write(works.path("device.py"), include_str!("aws_device.py")).unwrap();
+    let results = works.run(&format!(
+        "cp ec.* rsa.* valve.* device.py {0}; cd {0}; {1} device.py {2} {3} {4}",
+        broker.pki.folder.display(),
+        python.display(),
+        broker.process.listener("secure").port(),
+        admitted.join(" "),
+        refused.join(" "),
+    ));
+    let refusals = "False BAD_USERNAME_OR_PASSWORD\n".repeat(refused.len());
+    assert_eq!(results, "True SUCCESS\n".repeat(admitted.len()) + &refusals);
 }

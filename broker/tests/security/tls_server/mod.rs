@@ -2,6 +2,8 @@
 //! passes, session tickets, and storms.
 
 mod bad_files;
+mod client_names;
+mod devices;
 mod fairness;
 mod names;
 mod records;
