@@ -241,7 +241,9 @@ impl MockApi {
             }
         });
         let lines = futures::stream::iter(backlog).chain(live).map(|event| {
-            Ok::<_, Infallible>(http_body::Frame::data(Bytes::from(format!("{event}\n"))))
+            // The type comes first, as from a real server. A client would otherwise buffer the object.
+            let line = format!(r#"{{"type":{},"object":{}}}"#, event["type"], event["object"]);
+            Ok::<_, Infallible>(http_body::Frame::data(Bytes::from(line + "\n")))
         });
         Response::new(BodyExt::boxed_unsync(StreamBody::new(lines.boxed())))
     }

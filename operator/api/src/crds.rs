@@ -16,6 +16,7 @@ pub fn crds() -> Vec<CustomResourceDefinition> {
 ///
 /// It differs from the derived one in that nothing is nullable, so that the API server drops a
 /// `null` and fills in the default, and in that only formats are named that Kubernetes knows.
+/// Every integer has bounds, at most those of its Rust type.
 /// Items of lists have no defaults, and an object that the operator has not seen has a status that says so.
 #[must_use]
 pub fn crd<K: CustomResourceExt>() -> CustomResourceDefinition {
@@ -59,7 +60,21 @@ fn leave_lists_as_written(schema: &mut Value, is_in_list: bool) {
     }
 }
 
-/// Removes `nullable`, and formats that Kubernetes doesn't know.
+/// The range of an integer format. The API server enforces only `minimum` and `maximum`.
+fn range_of(format: &str) -> Option<(i64, i64)> {
+    // It stores a bound as a float and compares it as an int64. This is the largest that is both.
+    const LARGEST: i64 = i64::MAX - 1023;
+    let is_unsigned = format.starts_with('u');
+    let bits: u32 = format.trim_start_matches('u').strip_prefix("int")?.parse().unwrap_or(64);
+    Some(match (is_unsigned, bits) {
+        (true, 64..) => (0, LARGEST),
+        (false, 64..) => (-LARGEST, LARGEST),
+        (true, _) => (0, (1 << bits) - 1),
+        (false, _) => (-(1 << (bits - 1)), (1 << (bits - 1)) - 1),
+    })
+}
+
+/// Adds the bounds of integers. Removes `nullable`, and formats that Kubernetes doesn't know.
 fn tidy(schema: &mut Value) {
     match schema {
         Value::Object(fields) => {
@@ -68,6 +83,12 @@ fn tidy(schema: &mut Value) {
                 if let Some(Value::Array(allowed)) = fields.get_mut("enum") {
                     allowed.retain(|value| !value.is_null());
                 }
+            }
+            if let Some((min, max)) =
+                fields.get("format").and_then(Value::as_str).and_then(range_of)
+            {
+                fields.entry("minimum").or_insert(min.into());
+                fields.entry("maximum").or_insert(max.into());
             }
             if fields.get("format").and_then(Value::as_str).is_some_and(|f| f.starts_with("uint")) {
                 fields.remove("format");

@@ -65,7 +65,7 @@ pub fn quantity(text: &str) -> Option<i128> {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     let digits: i128 = format!("{whole}{fraction}").parse().ok()?;
     let (factor, power) = unit_factor(unit)?;
-    let power = power + 9 - i32::try_from(fraction.len()).ok()?;
+    let power = power.checked_add(9 - i32::try_from(fraction.len()).ok()?)?;
     let ten = 10_i128.checked_pow(power.unsigned_abs())?;
     let exact = digits.checked_mul(factor)?;
     // What is finer than a billionth is rounded up.

@@ -12,6 +12,7 @@ pub mod capacity;
 pub mod cert_manager;
 pub mod cluster;
 pub mod condition;
+pub mod decode;
 pub mod diagnosis;
 pub mod expiry;
 pub mod kinds;

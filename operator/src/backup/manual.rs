@@ -139,6 +139,7 @@ fn check_spec(backup: &MqttBackup) -> Result<(), Failure> {
     let conditions = backup.status.iter().flat_map(|status| &status.conditions);
     for ready in conditions.filter(|one| one.observed_generation == backup.metadata.generation) {
         let reason = match &*ready.reason {
+            "Unreadable" => Reason::Unreadable,
             "InvalidSchedule" => Reason::InvalidSchedule,
             "UnknownCluster" => Reason::UnknownCluster,
             _ => continue,

@@ -15,7 +15,8 @@ mod transfer;
 use broker_admin_api::{
     AddLearnerRequest, BootstrapRequest, BrokerStatus, DemoteRequest, DiagnosisReport,
     DrainRequest, DrainStatus, MembershipChanged, MoveRequest, MoveStatus, PolicyChangeApplied,
-    PromoteRequest, RemoveRequest, TransferAccepted, TransferRequest, path,
+    PromoteRequest, RemoveRequest, RightsName, RightsRecord, TransferAccepted, TransferRequest,
+    path,
 };
 use broker_policy::records::Ownership;
 use broker_policy::{BucketIndex, BucketKeys, PolicyChange, PolicyDigests, Record, RecordKey};
@@ -91,6 +92,8 @@ calls! {
     policy_owners([RecordKey]) -> Vec<Ownership> = POLICY_OWNERS;
     /// The sinks, rules and bridges among the keys.
     policy_records([RecordKey]) -> Vec<Record> = POLICY_RECORDS;
+    /// A user without its credentials, a group or a role.
+    access_record(RightsName) -> RightsRecord = RIGHTS_READ;
     /// Commits a change of the policy.
     change_policy(PolicyChange) -> PolicyChangeApplied = POLICY_CHANGES;
     /// Puts certificates on the list of revoked ones.

@@ -175,3 +175,30 @@ async fn a_report_has_no_secret_that_was_put_into_a_pod_or_an_event() {
     assert!(["swordfish", "hunter2", "aHVudGVyMg"].iter().all(|secret| !text.contains(secret)));
     assert_eq!(api.writes(), [""; 0]);
 }
+
+#[tokio::test]
+async fn unreadable_objects_are_listed_with_the_others() {
+    let api = MockApi::new();
+    put_cluster(&api, "iot", "fleet", "True");
+    put_cluster(&api, "other", "broken", "True");
+    api.put(&format!("{OURS}/other/mqttclusters/broken"), |cluster| {
+        cluster["spec"]["tls"]["authority"]["rotation"]["server"] = json!(202_612_282_050_u64);
+        cluster["spec"]["podTemplate"] = (0..200).fold(json!(1), |inner, _| json!({"a": inner}));
+    });
+    let spec = json!({"clusterRef": {"name": "fleet"}, "quotas": {"connections": -1}, "sql": 7});
+    for path in ["mqttusers/ann", "mqttrules/copy"] {
+        put(
+            &api,
+            &format!("{OURS}/iot/{path}"),
+            json!({"spec": spec, "status": {"conditions": 7}}),
+        );
+    }
+    api.refuse("GET /api/v1");
+    let text = run(&api, "status -A").await.unwrap().text;
+    assert!(text.contains("fleet") && text.contains("broken"), "{text}");
+    let text = run(&api, "status").await.unwrap().text;
+    assert!(text.contains("mqttuser/ann") && text.contains("mqttrule/copy"), "{text}");
+    let rule =
+        Platform::Kubernetes(api.client()).get::<operator_api::MqttRule>("iot", "copy").await;
+    assert!(rule.unwrap_err().to_string().starts_with("MqttRule copy: can't read spec.sql"));
+}

@@ -9,13 +9,14 @@ use kube::core::{ApiResource, DynamicObject, Request};
 use kube::{Client, Resource};
 use operator_api::kinds;
 use operator_core::cluster::names::{MANAGED_BY_LABEL, MANAGER, WATCH_LABEL};
+use operator_core::decode::{self, decode};
 use operator_core::diagnosis::Dependent;
 use operator_core::user::SecretData;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::args;
-use crate::kubernetes::data_of;
+use crate::kubernetes::{Stored, data_of};
 use crate::local::StateFolder;
 
 /// Longest wait for an answer of the API server.
@@ -76,7 +77,15 @@ impl Platform {
 
     /// One object. `name` may be any text.
     pub(super) async fn get<K: Kind>(&self, namespace: &str, name: &str) -> Result<Option<K>> {
-        self.value(&resource::<K>(), namespace, name).await?.map(typed).transpose()
+        let kind = resource::<K>();
+        let found = self.value(&kind, namespace, name).await?.map(typed::<K>).transpose()?;
+        // Commands try out the spec of a declared object. Of other kinds they need little but names.
+        if operator_core::kinds::Kind::named(&kind.kind).is_some()
+            && let Some(problem) = found.as_ref().and_then(|it| decode::unreadable(it.meta()))
+        {
+            return Err(anyhow!("{} {name}: {problem}", kind.kind));
+        }
+        Ok(found)
     }
 
     /// As [`Self::get`], as it is stored.
@@ -121,7 +130,7 @@ impl Platform {
 }
 
 fn typed<K: Kind>(object: Value) -> Result<K> {
-    serde_json::from_value(object).with_context(|| unreadable(&K::kind(&())))
+    decode(&object).with_context(|| unreadable(&K::kind(&())))
 }
 
 pub(super) fn dependent(kind: &'static kinds::Kind, object: &Value) -> Result<Dependent> {
@@ -155,9 +164,9 @@ async fn list(client: &Client, path: String, labels: &str) -> Result<Vec<Value>>
 
 async fn read(client: &Client, request: http::Request<Vec<u8>>) -> Result<Option<Value>> {
     in_time(async {
-        match client.request(request).await {
+        match client.request::<Stored>(request).await {
             Err(kube::Error::Api(status)) if status.code == 404 => Ok(None),
-            answer => answer.map(Some),
+            answer => answer.map(|stored| Some(stored.json)),
         }
     })
     .await

@@ -70,7 +70,7 @@ impl Watches {
         }
         let (reader, mut writer) = store();
         let kind = K::kind(&()).into_owned();
-        let mut events = watch::<K>(self.kube_client.clone(), self.namespace.as_deref(), config);
+        let mut events = watch::<K>(&self.kube_client, self.namespace.as_deref(), config);
         let follow = async move {
             while let Some(event) = events.next().await {
                 if event.is_err() && is_declared(&kind) {

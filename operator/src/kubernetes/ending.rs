@@ -9,11 +9,12 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::api::{ListParams, Patch, PatchParams};
-use kube::core::PartialObjectMeta;
 use kube::{Api, Client, ResourceExt};
 use operator_api::MqttUser;
+use operator_core::decode::decode;
 use serde_json::json;
 
+use super::Stored;
 use super::error::told;
 use super::rights::FINALIZER;
 
@@ -77,10 +78,10 @@ async fn look(client: &Client, namespace: &str) -> State {
 
 /// Takes the finalizer off every user of a namespace.
 async fn let_users_go(client: &Client, namespace: &str) -> Result<(), kube::Error> {
-    let users: Api<MqttUser> = Api::namespaced(client.clone(), namespace);
+    let users = Stored::api::<MqttUser>(client, Some(namespace));
     let mut page = ListParams::default().limit(PAGE);
     loop {
-        let found = users.list_metadata(&page).await?;
+        let found = users.list(&page).await?;
         let next = found.metadata.continue_.filter(|token| !token.is_empty());
         futures::stream::iter(found.items)
             .for_each_concurrent(WRITES_AT_ONCE, |user| let_go(&users, user))
@@ -92,7 +93,8 @@ async fn let_users_go(client: &Client, namespace: &str) -> Result<(), kube::Erro
     }
 }
 
-async fn let_go(users: &Api<MqttUser>, user: PartialObjectMeta<MqttUser>) {
+async fn let_go(users: &Api<Stored>, user: Stored) {
+    let Ok(user) = decode::<MqttUser>(&user.json) else { return };
     let others: Vec<_> = user.finalizers().iter().filter(|name| *name != FINALIZER).collect();
     if others.len() == user.finalizers().len() {
         return;
@@ -101,7 +103,7 @@ async fn let_go(users: &Api<MqttUser>, user: PartialObjectMeta<MqttUser>) {
     let version = user.resource_version();
     let patch = json!({"metadata": {"finalizers": others, "resourceVersion": version}});
     let (name, params) = (user.name_any(), PatchParams::default());
-    if let Err(error) = users.patch_metadata(&name, &params, &Patch::Merge(&patch)).await {
+    if let Err(error) = users.patch(&name, &params, &Patch::Merge(&patch)).await {
         // It is tried again at the next look.
         tracing::debug!(name, error = told(&error), "a user was not let go");
     }

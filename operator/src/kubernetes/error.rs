@@ -1,5 +1,9 @@
 //! Why a step of a controller failed. Pure.
 
+use std::panic::AssertUnwindSafe;
+
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
 use kube::Resource;
 use kube::core::Status;
 use kube::runtime::watcher;
@@ -99,6 +103,16 @@ pub enum Error {
         /// Why.
         problem: String,
     },
+    /// The reconciliation panicked.
+    #[error(
+        "the operator failed on this object: undo its last edit, and report the panic in the operator's log"
+    )]
+    Panicked,
+}
+
+/// Turns a panic in the reconciliation of one object into an error, so that the others go on.
+pub(super) async fn isolated<T>(work: BoxFuture<'_, Result<T, Error>>) -> Result<T, Error> {
+    AssertUnwindSafe(work).catch_unwind().await.unwrap_or(Err(Error::Panicked))
 }
 
 impl Error {
@@ -113,6 +127,7 @@ impl Error {
             }
             Self::AuthorityMissing { .. } => "SecretMissing",
             Self::Configuration { .. } => "InvalidConfiguration",
+            Self::Panicked => "InternalError",
             Self::NoNamespace { .. } => "NoNamespace",
             Self::NotPrepared { .. } => "NotPrepared",
             Self::AdminIdentity { .. } => "AdminIdentityError",
@@ -205,6 +220,12 @@ mod tests {
     use operator_api::MqttUser;
 
     use super::*;
+
+    #[tokio::test]
+    async fn a_panic_fails_only_its_own_reconciliation() {
+        let outcome = isolated::<()>(async { panic!("a bug") }.boxed()).await;
+        assert_eq!(outcome.unwrap_err().as_str(), "InternalError");
+    }
 
     #[test]
     fn only_a_custom_resource_that_is_not_found_lacks_its_crd() {

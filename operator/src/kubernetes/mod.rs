@@ -23,6 +23,7 @@ mod scope;
 mod secrets;
 mod signer;
 mod status_writer;
+mod stored;
 mod watch;
 
 pub use apply::APPLIED_ANNOTATION;
@@ -36,3 +37,4 @@ pub use fleet::Fleet;
 pub use run::{Options, Process, run, run_scope};
 pub use scope::{AdminFactory, Settings};
 pub use status_writer::StatusWriter;
+pub(crate) use stored::Stored;

@@ -19,7 +19,9 @@ use kube::runtime::reflector::Store;
 use kube::{Api, Client, Resource, ResourceExt};
 use operator_api::latest::MqttCluster;
 use operator_api::{MqttAcl, MqttUser};
+use operator_core::cluster::accepted;
 use operator_core::cluster::names::MANAGER;
+use operator_core::decode::unreadable;
 use parking_lot::Mutex;
 
 use super::apply::Unchangeable;
@@ -204,6 +206,15 @@ impl Scope {
         K::DynamicType: Default,
     {
         Api::namespaced(self.kube_client.clone(), namespace)
+    }
+
+    /// The cluster, with its last accepted spec if its own is unreadable; `None` if it has neither.
+    pub(super) fn complete(&self, cluster: &Arc<MqttCluster>) -> Option<Arc<MqttCluster>> {
+        if unreadable(&cluster.metadata).is_none() {
+            return Some(Arc::clone(cluster));
+        }
+        let kept = super::fleet::config_map(&self.caches, &ClusterKey::of(cluster)?)?;
+        accepted::complete(cluster, &kept).map(Arc::new)
     }
 
     /// Forgets all that is remembered of a cluster that is gone.

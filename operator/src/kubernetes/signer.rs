@@ -11,7 +11,6 @@ use k8s_openapi::api::certificates::v1::{
 use kube::api::PostParams;
 use kube::{Api, ResourceExt as _};
 use kube_runtime::WatchStreamExt as _;
-use kube_runtime::watcher::watcher;
 use operator_core::access::{Applicant, Denial, NAMESPACE_LABEL, SIGNER, check_levels};
 use operator_core::cluster::names::REPLICAS_MAX;
 use operator_pki::{Holder, sign_personal};
@@ -20,6 +19,7 @@ use super::cache::watch_config;
 use super::cluster::brokers::endpoint;
 use super::error::{told, watch_told};
 use super::scope::{ClusterKey, Scope};
+use super::watch::watch;
 use crate::policy_sync::survey;
 
 /// Requests that are answered at the same time. Further ones wait in the watch.
@@ -35,7 +35,9 @@ pub(super) async fn run(scope: Arc<Scope>, namespace: Option<String>) {
     let mut config = watch_config().fields(&format!("spec.signerName={SIGNER}"));
     config.label_selector = namespace.map(|namespace| format!("{NAMESPACE_LABEL}={namespace}"));
     let (scope, api) = (&*scope, &Requests::all(scope.kube_client.clone()));
-    let requests = watcher(api.clone(), config).default_backoff().applied_objects().boxed();
+    let requests = watch::<CertificateSigningRequest>(&scope.kube_client, None, config)
+        .applied_objects()
+        .boxed();
     let answers = requests.for_each_concurrent(ANSWERS_MAX, |request| async move {
         let error = match request {
             Ok(request) => match answer(scope, api, request).await {

@@ -1,109 +1,50 @@
-//! Typed watches on top of one untyped watcher. IO.
-//!
-//! kube's watcher is generic, and each kind would compile it again with two more deserialisers.
+//! Typed watches on top of one untyped watcher. Each object is decoded on its own. IO.
 
-use std::any::Any;
+use std::future::ready;
 
-use futures::stream::{self, BoxStream, StreamExt as _};
-use kube::api::{ApiResource, DynamicObject};
-use kube::{Api, Client};
+use futures::stream::{BoxStream, StreamExt as _};
+use kube::{Api, Client, Resource, ResourceExt as _};
 use kube_runtime::WatchStreamExt as _;
 use kube_runtime::watcher::{Config, Error, Event, watcher};
-use operator_api::kinds::Namespaced;
+use operator_core::decode::{decode, unreadable};
+use serde::de::DeserializeOwned;
+
+use super::Stored;
 
 type Events<T> = BoxStream<'static, Result<Event<T>, Error>>;
-type AnyObject = Box<dyn Any + Send>;
-type Decode = fn(DynamicObject) -> serde_json::Result<AnyObject>;
 
 /// Lists and watches a kind in one namespace or in all, and retries with back-off after an error.
-pub(super) fn watch<K: Namespaced>(
-    client: Client,
-    namespace: Option<&str>,
-    config: Config,
-) -> Events<K> {
-    let events = watch_any(client, namespace, &ApiResource::erase::<K>(&()), config, decode::<K>);
-    let typed =
-        |object: AnyObject| Ok(*object.downcast().expect("invariant: decoded as this kind"));
-    events.map(move |event| try_map(event?, typed)).boxed()
-}
-
-fn watch_any(
-    client: Client,
-    namespace: Option<&str>,
-    kind: &ApiResource,
-    config: Config,
-    decode: Decode,
-) -> Events<AnyObject> {
-    let api = match namespace {
-        Some(namespace) => Api::namespaced_with(client, namespace, kind),
-        None => Api::all_with(client, kind),
+pub(super) fn watch<K>(client: &Client, namespace: Option<&str>, config: Config) -> Events<K>
+where
+    K: Resource<DynamicType = ()> + DeserializeOwned + Send + 'static,
+{
+    let typed = |event: Event<Stored>| match event {
+        Event::Apply(object) => decoded::<K>(&object).map(Event::Apply),
+        Event::Delete(object) => decoded(&object).map(Event::Delete),
+        Event::Init => Some(Event::Init),
+        Event::InitApply(object) => decoded(&object).map(Event::InitApply),
+        Event::InitDone => Some(Event::InitDone),
     };
-    let attempts = stream::repeat_with(move || watcher(api.clone(), config.clone()).boxed());
-    attempts.flat_map(move |events| decoded(events, decode)).default_backoff().boxed()
+    let events = watch_any(Stored::api::<K>(client, namespace), config);
+    events.filter_map(move |event| ready(event.map(typed).transpose())).boxed()
 }
 
-/// Ends after a listed object that can't be decoded: a list that completed without the object
-/// would report it as deleted.
-fn decoded(events: Events<DynamicObject>, decode: Decode) -> Events<AnyObject> {
-    let next = move |events: Option<Events<DynamicObject>>| async move {
-        let mut events = events?;
-        let event = match events.next().await? {
-            Ok(event) => event,
-            Err(error) => return Some((Err(error), Some(events))),
-        };
-        let is_listed = matches!(event, Event::InitApply(_));
-        Some(match try_map(event, decode).map_err(kube::Error::SerdeError) {
-            Err(error) if is_listed => (Err(Error::InitialListFailed(error)), None),
-            event => (event.map_err(Error::WatchFailed), Some(events)),
-        })
-    };
-    stream::unfold(Some(events), next).boxed()
+/// kube's watcher is generic, and each kind would compile it again.
+fn watch_any(api: Api<Stored>, config: Config) -> Events<Stored> {
+    watcher(api, config).default_backoff().boxed()
 }
 
-fn decode<K: Namespaced>(mut object: DynamicObject) -> serde_json::Result<AnyObject> {
-    // The metadata is decoded already.
-    object.data["metadata"] = serde_json::json!({});
-    let mut typed: K = serde_json::from_value(object.data)?;
-    *typed.meta_mut() = object.metadata;
-    Ok(Box::new(typed))
+/// Never `None` for an object of our own kinds.
+fn decoded<K: Resource<DynamicType = ()> + DeserializeOwned>(object: &Stored) -> Option<K> {
+    let typed = decode::<K>(&object.json);
+    let problem = typed.as_ref().map_or_else(|it| Some(it.to_string()), |it| unreadable(it.meta()));
+    if let Some(problem) = problem {
+        log(&K::kind(&()), object, &problem);
+    }
+    typed.ok()
 }
 
-fn try_map<A, B, E>(event: Event<A>, map: fn(A) -> Result<B, E>) -> Result<Event<B>, E> {
-    Ok(match event {
-        Event::Apply(object) => Event::Apply(map(object)?),
-        Event::Delete(object) => Event::Delete(map(object)?),
-        Event::Init => Event::Init,
-        Event::InitApply(object) => Event::InitApply(map(object)?),
-        Event::InitDone => Event::InitDone,
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use k8s_openapi::api::core::v1::ConfigMap;
-    use serde_json::{Value, json};
-
-    use super::*;
-
-    fn config_map(data: Value) -> DynamicObject {
-        serde_json::from_value(json!({"metadata": {"name": "a"}, "data": data})).unwrap()
-    }
-
-    async fn outcomes(events: Vec<Event<DynamicObject>>) -> Vec<bool> {
-        let events = decoded(stream::iter(events).map(Ok).boxed(), decode::<ConfigMap>);
-        events.map(|event| event.is_ok()).collect().await
-    }
-
-    #[tokio::test]
-    async fn a_list_with_an_undecodable_object_never_completes() {
-        let [good, bad] = [json!({"k": "v"}), json!(7)].map(config_map).map(Event::InitApply);
-        let events = vec![Event::Init, good, bad, Event::InitDone];
-        assert_eq!(outcomes(events).await, [true, true, false]);
-    }
-
-    #[tokio::test]
-    async fn a_watch_continues_after_an_undecodable_update() {
-        let events = [json!(7), json!({"k": "v"})].map(config_map).map(Event::Apply);
-        assert_eq!(outcomes(events.into()).await, [false, true]);
-    }
+fn log(kind: &str, object: &Stored, problem: &str) {
+    let (namespace, name) = (object.namespace(), object.name_any());
+    tracing::warn!(kind, namespace, name, problem, "an object is unreadable");
 }

@@ -193,7 +193,13 @@ pub(crate) fn read_secret(folder: &Path) -> Option<SecretData> {
 
 /// Secrets of manifests are not kept: they are read again with the folder.
 fn parse(kind: Kind, text: &[u8]) -> Option<ManifestObject> {
-    ManifestObject::parse(kind, serde_json::from_slice(text).ok()?)?.ok()
+    let json = || serde_json::from_slice::<serde_json::Value>(text).ok();
+    ManifestObject::parse(kind, json()?)?.ok().or_else(|| {
+        // Another version may have written the status.
+        let mut json = json()?;
+        json.as_object_mut()?.remove("status");
+        ManifestObject::parse(kind, json)?.ok()
+    })
 }
 
 fn insert(objects: &mut Objects, kind: Kind, object: ManifestObject) {
@@ -241,6 +247,14 @@ mod tests {
         let again = store(&dir);
         assert_eq!(again.load().len(), 1);
         assert!(!again.write(&identity(), &user()).unwrap());
+    }
+
+    #[test]
+    fn an_object_with_an_unreadable_status_is_loaded() {
+        let (dir, mut user) = (tempfile::tempdir().unwrap(), serde_json::json!(user()));
+        user["status"]["conditions"] = 7.into();
+        store(&dir).write(&identity(), &user).unwrap();
+        assert_eq!(store(&dir).load().len(), 1);
     }
 
     #[test]

@@ -9,6 +9,7 @@ mod push;
 mod push_test;
 mod survey;
 
+pub(crate) use push::recall_access;
 pub use push::{PolicySync, Pushed, SyncError};
 pub use survey::{survey, wait_until_enforced};
 

@@ -2,10 +2,11 @@
 
 use std::collections::HashSet;
 
-use broker_admin_api::Reason;
+use broker_admin_api::{Reason, RightsKind, RightsName, RightsRecord};
 use broker_policy::records::Ownership;
 use broker_policy::{
-    BucketKeys, DiffError, PolicyChange, PolicyDigests, Record, RecordKey, RecordSet, Revision,
+    BucketKeys, DiffError, PolicyChange, PolicyDigests, Record, RecordKey, RecordKind, RecordSet,
+    Revision,
 };
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use operator_core::kinds::{Kind, is_of_module};
@@ -303,6 +304,57 @@ impl PolicySync {
         self.known = Some(desired.clone());
         Ok(pushed)
     }
+}
+
+/// Reads the input of [`Driver::recall_access`] from the leader. A failure counts as a failed push.
+pub(crate) async fn recall_access(
+    driver: &mut Driver,
+    admin: &dyn BrokerAdmin,
+    brokers: &[BrokerEndpoint],
+    survey: &Survey,
+) -> bool {
+    let Some(desired) = driver.due(now()) else { return false };
+    // A follower may lack the last records.
+    let leader = survey.applied().and(survey.leader_first().first().copied());
+    let error = match brokers.iter().find(|broker| Some(&*broker.name) == leader) {
+        None => SyncError::NoBroker { source: None },
+        Some(leader) => match differing_access(admin, leader, desired).await {
+            Ok(running) => {
+                driver.recall_access(running);
+                return true;
+            }
+            Err(Attempt::NextBroker(source) | Attempt::Refused(source)) => {
+                SyncError::NoBroker { source: Some(source) }
+            }
+            Err(_) => SyncError::Contended,
+        },
+    };
+    driver.push_failed((&error).into(), now(), random::fraction());
+    false
+}
+
+async fn differing_access(
+    admin: &dyn BrokerAdmin,
+    broker: &BrokerEndpoint,
+    desired: &RecordSet,
+) -> Result<Vec<(RecordKey, Option<RightsRecord>)>, Attempt> {
+    let changes = changes_by_asking(admin, broker, desired).await?;
+    let (keys, mut running) = (Vec::from_iter(changes.iter().flat_map(keys_of)), Vec::new());
+    for key in keys {
+        let kind = match key.kind() {
+            RecordKind::Client => RightsKind::User,
+            RecordKind::Group => RightsKind::Group,
+            RecordKind::Role => RightsKind::Role,
+            RecordKind::Settings | RecordKind::Other => continue,
+        };
+        match admin.access_record(broker, &RightsName { kind, name: key.name().into() }).await {
+            Ok(record) => running.push((key, Some(record))),
+            // Brokers of version 0.1.0 lack the route, and answer the same.
+            Err(error) if error.reason() == Some(Reason::NotFound) => running.push((key, None)),
+            Err(error) => return Err(classified(error)),
+        }
+    }
+    Ok(running)
 }
 
 /// The changes from what the brokers are known to have: no question is asked.

@@ -268,7 +268,7 @@ impl World {
         until("nothing else is left", left, Vec::is_empty).await;
     }
 
-    async fn list(&self, group: &str, version: &str, kind: &str) -> Vec<DynamicObject> {
+    pub(super) async fn list(&self, group: &str, version: &str, kind: &str) -> Vec<DynamicObject> {
         let resource = ApiResource::from_gvk(&GroupVersionKind::gvk(group, version, kind));
         let api: Api<DynamicObject> =
             Api::namespaced_with(self.client.clone(), &self.namespace, &resource);

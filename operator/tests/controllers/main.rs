@@ -29,6 +29,7 @@ mod ending;
 mod enrolment;
 mod expiry;
 mod extensions;
+mod generated;
 mod handover;
 mod idle;
 mod imported;
@@ -46,6 +47,7 @@ mod rotation;
 mod schemas;
 mod server_chains;
 mod streams;
+mod unreadable;
 mod volumes;
 mod world;
 

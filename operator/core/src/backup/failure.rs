@@ -1,5 +1,6 @@
 //! Why a backup or a restore has not succeeded. Pure.
 
+use operator_api::MqttBackup;
 use serde::{Deserialize, Serialize};
 
 use crate::condition::Finding;
@@ -7,6 +8,8 @@ use crate::condition::Finding;
 /// The reason of a `Ready` condition that is False. `docs/reference/backups.md` lists them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reason {
+    /// A field of the MqttBackup can't be decoded.
+    Unreadable,
     /// The schedule is malformed or never fires.
     InvalidSchedule,
     /// `clusterRef` names no cluster.
@@ -61,6 +64,12 @@ impl Reason {
 }
 
 impl Failure {
+    /// The failure of an MqttBackup whose spec is [unreadable](crate::decode).
+    #[must_use]
+    pub fn unreadable(backup: &MqttBackup) -> Option<Self> {
+        Some(Reason::Unreadable.because(crate::decode::unreadable(&backup.metadata)?))
+    }
+
     /// The `Ready` condition that reports it.
     #[must_use]
     pub fn finding(&self) -> Finding {

@@ -85,7 +85,9 @@ pub fn advance(
     let now = whole_seconds(now);
     status.observed_generation = backup.metadata.generation;
     if let Some(attempt) = running(status) {
-        if Some(attempt.generation) == backup.metadata.generation {
+        if Some(attempt.generation) == backup.metadata.generation
+            && Failure::unreadable(backup).is_none()
+        {
             return;
         }
         // The edit may be the cure for an attempt that hangs.
@@ -135,6 +137,10 @@ fn fail(status: &mut MqttBackupStatus, failure: &Failure, now: Timestamp) {
 }
 
 fn schedule(backup: &MqttBackup) -> Result<Option<Schedule>, Failure> {
+    // With a default in place of `keep` or `encryption`, a run would delete or expose archives.
+    if let Some(failure) = Failure::unreadable(backup) {
+        return Err(failure);
+    }
     let parse = |text| Schedule::parse(text, backup.spec.time_zone.as_deref());
     let parsed = backup.spec.schedule.as_deref().map(parse).transpose();
     parsed.map_err(|error| Reason::InvalidSchedule.because(error.to_string()))

@@ -33,6 +33,23 @@ pub fn recall(cluster: &MqttCluster, config_map: &ConfigMap) -> Option<MqttClust
     let mut cluster = cluster.clone();
     cluster.metadata.generation = accepted.generation;
     cluster.spec = accepted.spec;
+    crate::decode::mark_readable(&mut cluster.metadata);
+    Some(cluster)
+}
+
+/// An unreadable cluster with the last accepted spec in place of its incomplete one. Certificates
+/// that either spec revokes are revoked. `None` as for [`recall`].
+#[must_use]
+pub fn complete(cluster: &MqttCluster, config_map: &ConfigMap) -> Option<MqttCluster> {
+    let mut spec = read(cluster, config_map)?.spec;
+    for revoked in cluster.spec.tls.revocation.iter().flat_map(|it| &it.certificates) {
+        let all = &mut spec.tls.revocation.get_or_insert_default().certificates;
+        if all.iter().all(|it| it.serial_number != revoked.serial_number) {
+            all.push(revoked.clone());
+        }
+    }
+    let mut cluster = cluster.clone();
+    cluster.spec = spec;
     Some(cluster)
 }
 

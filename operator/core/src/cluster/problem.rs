@@ -1,8 +1,12 @@
 //! A problem with a spec that only the operator can see. Pure data.
 
+use operator_api::latest::MqttCluster;
+
 /// Why a spec, although well-formed, can't be acted upon.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ProblemReason {
+    /// A field can't be decoded.
+    Unreadable,
     /// A Secret that the spec names is not there.
     SecretMissing,
     /// A Secret lacks an entry that the spec needs.
@@ -38,6 +42,7 @@ impl ProblemReason {
             Self::InvalidPodTemplate
                 | Self::InvalidConfiguration
                 | Self::InvalidValue
+                | Self::Unreadable
                 | Self::VersionSkipRefused
                 | Self::DowngradeRefused
         )
@@ -47,6 +52,7 @@ impl ProblemReason {
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
+            Self::Unreadable => "Unreadable",
             Self::SecretMissing => "SecretMissing",
             Self::SecretIncomplete => "SecretIncomplete",
             Self::CertificateUnusable => "CertificateUnusable",
@@ -74,6 +80,11 @@ pub struct Problem {
 }
 
 impl Problem {
+    /// The problem of a cluster whose spec is [unreadable](crate::decode).
+    pub fn unreadable(cluster: &MqttCluster) -> Option<Self> {
+        Some(Self::new(ProblemReason::Unreadable, crate::decode::unreadable(&cluster.metadata)?))
+    }
+
     /// A problem.
     pub fn new(reason: ProblemReason, message: impl Into<String>) -> Self {
         Self { reason, message: message.into() }

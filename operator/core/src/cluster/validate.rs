@@ -170,6 +170,9 @@ pub fn validate(
     cluster: &MqttCluster,
     facts: &ClusterFacts,
 ) -> Result<ValidatedCluster, Vec<Problem>> {
+    if let Some(problem) = Problem::unreadable(cluster) {
+        return Err(vec![problem]);
+    }
     let mut problems = Vec::new();
     let spec = &cluster.spec;
     let authority = &spec.tls.authority;

@@ -25,6 +25,12 @@ pub(super) fn symptoms(evidence: &Evidence) -> Vec<Symptom> {
     if ready.is_none_or(|ready| ready.observed_generation < evidence.cluster.metadata.generation) {
         symptoms.push(Symptom::problem(Area::Operator, &object, UNSEEN, CHECK_OPERATOR));
     }
+    // The plugin may be older than the operator.
+    let unreadable = crate::decode::unreadable(&evidence.cluster.metadata);
+    if let Some(message) = unreadable.filter(|_| ready.is_none_or(|it| it.reason != "Unreadable")) {
+        let advice = "use the plugin of the operator's version";
+        symptoms.push(Symptom::problem(Area::Spec, &object, message, advice).into_warning());
+    }
     symptoms.extend(evidence.refusals.iter().map(|refusal| {
         Symptom::problem(Area::Spec, "manifests", refusal, "correct the file").into_warning()
     }));
@@ -116,6 +122,7 @@ pub(super) fn of_condition(area: Area, object: &str, condition: &Condition) -> S
     let Condition { type_, reason, message, .. } = condition;
     // A restore has the reasons of a backup. Users and rules share `UnknownCluster` with it.
     let is_of_restore = area == Area::Spec
+        && reason != "Unreadable"
         && serde_json::from_value::<backup::Reason>(reason.as_str().into()).is_ok();
     let advice = match area == Area::Backup || is_of_restore {
         true => format!("see {reason} under Conditions in docs/reference/backups.md"),

@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use super::conditions::{CHECK_OPERATOR, UNSEEN, of_condition};
 use super::{Area, Symptom};
+use crate::decode::decode;
 use crate::kinds::{self, QUEUES_FIT};
 
 /// An object with a `clusterRef`.
@@ -39,16 +40,20 @@ impl Dependent {
     /// Reads an object as it is stored.
     ///
     /// # Errors
-    /// It is of another version.
+    /// It is no Kubernetes object.
     pub fn parse(kind: &'static Kind, json: &Value) -> serde_json::Result<Self> {
-        let only = |name: &str| if kind.name() == name { json } else { &Value::Null };
+        #[derive(Deserialize)]
+        struct Head {
+            metadata: ObjectMeta,
+        }
+        let conditions = json["status"]["conditions"].as_array().into_iter().flatten();
         Ok(Self {
             kind,
-            metadata: Deserialize::deserialize(&json["metadata"])?,
-            cluster: Deserialize::deserialize(&json["spec"]["clusterRef"]["name"])?,
-            conditions: Option::deserialize(&json["status"]["conditions"])?.unwrap_or_default(),
-            user: Deserialize::deserialize(only("MqttUser"))?,
-            backup: Deserialize::deserialize(only("MqttBackup"))?,
+            metadata: decode::<Head>(json)?.metadata,
+            cluster: json["spec"]["clusterRef"]["name"].as_str().unwrap_or_default().to_owned(),
+            conditions: conditions.filter_map(|one| Condition::deserialize(one).ok()).collect(),
+            user: (kind.name() == "MqttUser").then(|| decode(json)).transpose()?,
+            backup: (kind.name() == "MqttBackup").then(|| decode(json)).transpose()?,
         })
     }
 

@@ -70,7 +70,9 @@ impl Wanted {
             let found = Cell::new(None);
             let module =
                 |order: Order| (find.module)(order).inspect(|it| found.set(Some(it.clone())));
-            let record = if *count > objects_max {
+            let record = if let Some(problem) = Problem::unreadable(object.metadata()) {
+                Err(problem)
+            } else if *count > objects_max {
                 let message = format!("a cluster runs at most {objects_max} {kind}s: delete one");
                 Err(Problem::new(ProblemReason::LimitReached, message))
             } else {

@@ -18,7 +18,7 @@ use super::subjects::{Directory, Subjects};
 use super::users::{CompiledUser, compile_users};
 use super::{
     ANONYMOUS_DENIED, ANONYMOUS_GROUP, AclFacts, CompiledPolicy, Editor, PolicyInput,
-    administrators, role_name,
+    administrators, role_name, unreadable,
 };
 
 /// Compiles the policy of one cluster again and again: records that come out as before are neither
@@ -26,7 +26,7 @@ use super::{
 #[derive(Debug, Default)]
 pub struct Compiler {
     /// What the last compilation came to.
-    records: RecordSet,
+    pub(super) records: RecordSet,
     /// Whether the cluster has sources of identity. They add members to groups.
     pub(crate) has_sources: bool,
     /// Why the brokers don't take the action `Replay`, if they don't.
@@ -54,6 +54,7 @@ fn compile_after(before: &Compiler, input: &PolicyInput<'_>) -> CompiledPolicy {
     let mut problems = Vec::new();
     let anonymous_group = anonymous_group(input.settings, &mut problems);
     let mut users = compile_users(input);
+    unreadable::keep_users(&before.records, &mut users);
     let has_outsiders = before.has_sources || input.settings.has_dynamic_security();
     let directory = Directory::new(&users.users, anonymous_group, has_outsiders);
     let (contributions, mut acl_facts) = contributions(input, &directory, before.holds_back_replay);
@@ -71,6 +72,10 @@ fn compile_after(before: &Compiler, input: &PolicyInput<'_>) -> CompiledPolicy {
     let mut records = vec![settings_record(input.settings, anonymous_group.is_some())];
     for (contribution, acl) in contributions.iter().zip(input_order(input)) {
         let role = role_name(input.namespace, contribution.name);
+        if let Some(last) = unreadable::LastRole::of(acl, &role, &before.records) {
+            records.extend(last.keep(&contribution.subjects, &mut users.users, &mut groups));
+            continue;
+        }
         assign(&role, &contribution.subjects, acl.spec.priority, &mut users.users, &mut groups);
         records.push(role_record(input.namespace, contribution));
     }
@@ -100,7 +105,7 @@ fn compile_after(before: &Compiler, input: &PolicyInput<'_>) -> CompiledPolicy {
 }
 
 /// Roles by group.
-type Groups = BTreeMap<String, Vec<RoleAssignment>>;
+pub(super) type Groups = BTreeMap<String, Vec<RoleAssignment>>;
 
 /// The cluster's MqttAcls in evaluation order.
 fn input_order<'a>(input: &PolicyInput<'a>) -> Vec<&'a MqttAcl> {
@@ -129,6 +134,7 @@ fn contributions<'a>(
         let mut facts = AclFacts {
             role: role_name(input.namespace, name),
             editor: Editor::of(&acl.metadata),
+            problems: Vec::from_iter(Problem::unreadable(&acl.metadata)),
             ..AclFacts::default()
         };
         let subjects = directory.resolve(

@@ -18,6 +18,8 @@
 //! - an MqttUser with anything invalid is suspended, so that its sessions keep what they have; one
 //!   without a usable username has no record;
 //! - of several MqttUsers with one username the oldest has it, the others have no record.
+//!
+//! An [unreadable](crate::decode) object is the exception: it keeps its last records.
 
 mod acl_entries;
 mod administrators;
@@ -37,6 +39,7 @@ mod provenance;
 mod rule;
 mod sources;
 mod subjects;
+mod unreadable;
 mod users;
 
 #[cfg(test)]
@@ -69,6 +72,7 @@ pub use progress::{EnforcedRecords, Enforcement, Pending, Progress};
 pub(crate) use provenance::Home;
 pub use provenance::Provenances;
 pub use sources::{SourceChange, Sources};
+pub use unreadable::ACL_ACTIONS;
 pub(crate) use users::seniority;
 
 /// The name that roles made by the operator begin with.

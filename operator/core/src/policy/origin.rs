@@ -6,11 +6,12 @@ use operator_api::MqttAcl;
 use super::ROLE_PREFIX;
 use super::acl_entries::acl_entries;
 use super::rule::check_rules;
+use super::unreadable::DENY_ONLY;
 
 /// The name of the MqttAcl behind a role; `None` for a role that the operator did not make.
 #[must_use]
 pub fn acl_of_role(role: &str) -> Option<&str> {
-    Some(role.strip_prefix(ROLE_PREFIX)?.split_once(':')?.1)
+    Some(role.strip_prefix(ROLE_PREFIX)?.split_once(':')?.1.trim_end_matches(DENY_ONLY))
 }
 
 /// The index in `spec.rules` of the rule that compiles to `entry`; `None` if it was edited since.

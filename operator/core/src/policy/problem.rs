@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+
 /// What is wrong with an object and what to change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
@@ -20,6 +22,11 @@ impl From<&Problem> for super::Enforcement {
 impl Problem {
     pub(crate) fn new(reason: ProblemReason, message: impl Into<String>) -> Self {
         Self { reason, message: message.into() }
+    }
+
+    /// The problem of an object whose spec is [unreadable](crate::decode).
+    pub fn unreadable(metadata: &ObjectMeta) -> Option<Self> {
+        Some(Self::new(ProblemReason::Unreadable, crate::decode::unreadable(metadata)?))
     }
 
     /// The object names a cluster that does not exist.
@@ -41,6 +48,8 @@ impl fmt::Display for Problem {
 /// The kind of a problem.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ProblemReason {
+    /// A field of the spec can't be decoded.
+    Unreadable,
     /// The cluster does not exist.
     UnknownCluster,
     /// Another, older MqttUser has the username.
@@ -125,12 +134,14 @@ impl ProblemReason {
                 | Self::InvalidSchema
                 | Self::Incompatible
                 | Self::InvalidSpec
+                | Self::Unreadable
         )
     }
 
     /// The reason as it stands in a condition.
     pub const fn as_str(self) -> &'static str {
         match self {
+            Self::Unreadable => "Unreadable",
             Self::UnknownCluster => "UnknownCluster",
             Self::UsernameTaken => "UsernameTaken",
             Self::OwnedByAnother => "OwnedByAnother",

@@ -51,6 +51,7 @@ pub(super) fn compile_users<'a>(input: &PolicyInput<'a>) -> CompiledUsers<'a> {
         let mut facts = UserFacts {
             username: username.clone(),
             editor: Editor::of(&candidate.user.metadata),
+            problems: Vec::from_iter(Problem::unreadable(&candidate.user.metadata)),
             ..UserFacts::default()
         };
         if let Err(message) = check_username(&username) {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashSet};
 use std::time::{Duration, Instant};
 
+use broker_admin_api::RightsRecord;
 use broker_policy::records::{Owner, Ownership};
 use broker_policy::{Record, RecordKey, RecordSet, Revision};
 use jiff::Timestamp;
@@ -13,6 +14,7 @@ use operator_api::latest::MqttCluster;
 use super::revoked::{Declared, ListSource};
 use super::{Coverage, FailureKind, PushFailure, Report, RetrySchedule, Survey};
 use crate::cluster::ValidatedCluster;
+use crate::decode::unreadable;
 use crate::kinds::{self, Copies, Reports, Stock, Wanted};
 use crate::policy::{
     CompiledPolicy, Compiler, DATED_CERTIFICATES_LEVEL, EnforcedRecords, Home, OWNED_RECORDS_LEVEL,
@@ -45,11 +47,23 @@ pub struct Obstacle {
     pub message: String,
 }
 
+/// Whether the last records of users and ACLs are known. After a start only the brokers have them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum LastRecords {
+    Unknown,
+    /// Unknown, and an unreadable object must keep them.
+    Needed,
+    /// Read from the brokers, but not compiled yet.
+    Recalled,
+    Known,
+}
+
 /// The state machine of one cluster's rights. The [module](super) lists its steps.
 #[derive(Debug)]
 pub struct Driver {
     schedule: RetrySchedule,
     compiler: Compiler,
+    last_records: LastRecords,
     integrations: kinds::Compiler,
     reports: Reports,
     revoked: Declared,
@@ -89,6 +103,7 @@ impl Driver {
         Self {
             schedule,
             compiler: Compiler::default(),
+            last_records: LastRecords::Unknown,
             integrations: kinds::Compiler::default(),
             reports: Reports::default(),
             revoked: Declared::default(),
@@ -119,6 +134,13 @@ impl Driver {
         mut users: Vec<UserInput<'a>>,
         acls: Vec<&'a MqttAcl>,
     ) {
+        let mut all =
+            users.iter().map(|it| &it.user.metadata).chain(acls.iter().map(|it| &it.metadata));
+        self.last_records = match self.last_records {
+            LastRecords::Recalled | LastRecords::Known => LastRecords::Known,
+            _ if all.any(|metadata| unreadable(metadata).is_some()) => LastRecords::Needed,
+            _ => LastRecords::Unknown,
+        };
         self.is_dated = self.wants_dates(cluster);
         if !self.is_dated {
             let undated = |UserInput { user, credential }| UserInput {
@@ -195,6 +217,19 @@ impl Driver {
         self.failures_in_a_row = failures;
     }
 
+    /// Whether [`Self::recall_access`] must come before the next push.
+    #[must_use]
+    pub fn must_recall_access(&self) -> bool {
+        self.last_records == LastRecords::Needed
+    }
+
+    /// Takes the brokers' users, groups and roles that differ from the compiled ones. Compile again
+    /// before the next push.
+    pub fn recall_access(&mut self, running: Vec<(RecordKey, Option<RightsRecord>)>) {
+        self.compiler.recall(running);
+        self.last_records = LastRecords::Recalled;
+    }
+
     /// The copies of Secrets that the brokers need for sinks and bridges.
     #[must_use]
     pub fn copies(&self) -> Copies {
@@ -256,6 +291,7 @@ impl Driver {
     #[must_use]
     pub fn must_compile(&self, cluster: &ValidatedCluster) -> bool {
         self.compiled.is_none()
+            || self.last_records == LastRecords::Recalled
             || self.is_dated != self.wants_dates(cluster)
             || self.compiler.has_sources == cluster.authentication.is_empty()
             || self.is_held_back_differently()
@@ -300,6 +336,7 @@ impl Driver {
         if self.coverage.insert(survey.coverage(compiled.revision())).is_complete() {
             self.enforced.note(&compiled.records, true);
             self.sent = None;
+            self.last_records = LastRecords::Known;
             self.integrations.stock.is_complete = true;
             self.forget_failure();
             return Standing::Enforced { took: self.behind_since.take().map(|since| now - since) };

@@ -3,14 +3,15 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use kube::ResourceExt as _;
 use kube::api::{DeleteParams, Preconditions};
-use kube::{Api, ResourceExt as _};
 use operator_api::{MqttAcl, MqttUser};
 use operator_core::policy::SOURCE_ANNOTATION;
 use tokio::time::{sleep, timeout};
 
 use super::Session;
 use crate::ctl::platform::{Platform, in_time};
+use crate::kubernetes::Stored;
 
 /// Longest wait for the operator to revoke a deleted user.
 const GONE_WITHIN: Duration = Duration::from_secs(60);
@@ -74,7 +75,7 @@ impl Objects {
     /// Deletes the MqttUsers, and waits until no broker knows them. Manifests in files stay.
     pub(super) async fn delete(&self, session: &Session) -> Result<()> {
         let Platform::Kubernetes(client) = &session.platform else { return Ok(()) };
-        let api = Api::<MqttUser>::namespaced(client.clone(), &session.namespace);
+        let api = Stored::api::<MqttUser>(client, Some(&session.namespace));
         for user in &self.users {
             let name = user.name_any();
             session.progress.say(&format!("waiting until the brokers have revoked {name}"));

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::StreamExt as _;
+use futures::{FutureExt as _, StreamExt as _};
 use k8s_openapi::api::batch::v1::Job;
 use kube::runtime::reflector::ObjectRef;
 use kube::{Resource as _, ResourceExt as _};
@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use super::super::apply::{apply, ensure_controlled_by, write_status};
 use super::super::cluster::brokers::{Prepared, endpoint};
 use super::super::cluster::{cluster_secret, data_of};
-use super::super::error::{Error, kubernetes};
+use super::super::error::{Error, isolated, kubernetes};
 use super::super::events;
 use super::super::rights::{objects, own_secret};
 use super::super::scope::{ClusterKey, Scope};
@@ -65,7 +65,7 @@ pub(in super::super) async fn run(scope: Arc<Scope>) {
 async fn look(scope: &Scope, backup: Arc<MqttBackup>, mut known: Known) -> (Option<String>, Known) {
     if backup.metadata.deletion_timestamp.is_none()
         && known.not_before <= Instant::now()
-        && let Err(error) = pass(scope, &backup, &mut known.status).await
+        && let Err(error) = isolated(pass(scope, &backup, &mut known.status).boxed()).await
     {
         scope.metrics.reconcile_errors.with_label_values(&["backup", error.as_str()]).inc();
         let (namespace, name) = (backup.namespace(), backup.name_any());
@@ -190,7 +190,7 @@ fn identities(scope: &Scope, key: &ClusterKey, prepared: &Prepared) -> Result<Id
     all.has_authority(&authority).then_some(all).ok_or_else(status::no_authority)
 }
 
-/// Writes the status if it differs. The end of an attempt is also an Event.
+/// Writes the status if it differs. The end of an attempt and an unreadable spec are also Events.
 async fn report(
     scope: &Scope,
     backup: &MqttBackup,
@@ -203,7 +203,7 @@ async fn report(
     write_status(scope, backup, after).await?;
     let has_ended = status::running(written).is_some() && status::running(after).is_none();
     written.clone_from(after);
-    match after.conditions.first().filter(|_| has_ended) {
+    match after.conditions.first().filter(|_| has_ended || Failure::unreadable(backup).is_some()) {
         Some(ready) if ready.status == "True" => {
             events::normal(scope, backup, None, &ready.reason, &ready.message).await;
         }

@@ -116,6 +116,9 @@ async fn work(
     let Some(backup) = backups.objects.get(&at) else {
         return Ok(founding::backup_missing(source));
     };
+    if let Some(failure) = Failure::unreadable(&backup) {
+        return Ok(failure.within(format_args!("MqttBackup {}", source.name)));
+    }
     let (owner, spec) = (owner_reference(cluster), &backup.spec);
     let (work, verb, task) = match (archive, endpoint(scope, cluster, 0)) {
         (None, _) => {

@@ -4,16 +4,18 @@ use std::collections::HashMap;
 
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{ListParams, Patch, PatchParams};
-use kube::{Api, Client, Resource as _, ResourceExt as _};
+use kube::{Client, Resource as _, ResourceExt as _};
 use operator_api::backup::RUN_ANNOTATION;
 use operator_api::kinds::Namespaced;
 use operator_api::latest::MqttCluster;
 use operator_api::{MqttBackup, MqttUser};
 use operator_core::backup::{Failure, Handover};
 use operator_core::cluster::names::INSTANCE_LABEL;
+use operator_core::decode::decode;
 use operator_core::user::SecretData;
 use serde_json::json;
 
+use super::super::Stored;
 use super::super::apply::ensure_controlled_by;
 use super::super::cluster::data_of;
 use super::super::error::{Error, kubernetes};
@@ -24,7 +26,8 @@ pub(crate) async fn get<K: Namespaced>(
     namespace: &str,
     name: &str,
 ) -> Result<Option<K>, Error> {
-    let found = Api::namespaced(client.clone(), namespace).get_opt(name).await;
+    let found = Stored::api::<K>(client, Some(namespace)).get_opt(name).await;
+    let found = found.and_then(|found| found.as_ref().map(typed).transpose());
     found.map_err(kubernetes::<K>("read", namespace, name))
 }
 
@@ -33,8 +36,13 @@ async fn list<K: Namespaced>(
     namespace: &str,
     params: &ListParams,
 ) -> Result<Vec<K>, Error> {
-    let found = Api::namespaced(client.clone(), namespace).list(params).await;
-    Ok(found.map_err(kubernetes::<K>("list", namespace, "*"))?.items)
+    let found = Stored::api::<K>(client, Some(namespace)).list(params).await;
+    let found = found.and_then(|found| found.iter().map(typed).collect());
+    found.map_err(kubernetes::<K>("list", namespace, "*"))
+}
+
+fn typed<K: Namespaced>(object: &Stored) -> kube::Result<K> {
+    decode(&object.json).map_err(kube::Error::SerdeError)
 }
 
 pub(crate) async fn secret(
@@ -72,7 +80,7 @@ pub(crate) async fn request(
     request: &str,
 ) -> Result<(), Error> {
     let patch = Patch::Merge(json!({"metadata": {"annotations": {RUN_ANNOTATION: request}}}));
-    let api: Api<MqttBackup> = Api::namespaced(client.clone(), namespace);
+    let api = Stored::api::<MqttBackup>(client, Some(namespace));
     let patched = api.patch(name, &PatchParams::default(), &patch).await;
     patched.map(drop).map_err(kubernetes::<MqttBackup>("annotate", namespace, name))
 }

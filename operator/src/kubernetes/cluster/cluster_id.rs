@@ -12,6 +12,7 @@ use operator_core::cluster::names::MANAGER;
 use operator_core::cluster::new_cluster_id;
 use operator_core::cluster::volumes::identity;
 
+use super::super::Stored;
 use super::super::error::{Error, kubernetes};
 use super::super::events;
 use super::super::scope::{ClusterKey, Scope};
@@ -42,12 +43,14 @@ pub(super) async fn issue(
     let before = cluster.status.clone().unwrap_or_default();
     let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
     let mut issued = cluster.clone();
+    // A status update ignores them, and the mark of an unreadable object is not a valid one.
+    issued.metadata.annotations = None;
     issued.status = Some(MqttClusterStatus { cluster_id: Some(cluster_id), ..before });
     // With the resourceVersion that was seen: over an identity that the cache doesn't show yet,
     // this is refused.
     let params = PostParams { field_manager: Some(MANAGER.into()), ..PostParams::default() };
-    let api = scope.api::<MqttCluster>(&namespace);
-    match api.replace_status(&name, &params, &issued).await {
+    let api = Stored::api::<MqttCluster>(&scope.kube_client, Some(&namespace));
+    match api.replace_status(&name, &params, &Stored::new(serde_json::json!(issued))).await {
         Ok(_) => {
             scope.metrics.writes.with_label_values(&["MqttCluster/status"]).inc();
             if let Some(note) = taken_up {

@@ -6,18 +6,19 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures::FutureExt as _;
 use kube::ResourceExt;
 use kube::runtime::controller::Action;
 use operator_api::latest::MqttCluster;
 use operator_api::{MqttClusterStatus, MqttUser};
 use operator_core::cluster::build::{self, BuildFacts};
 use operator_core::cluster::configuration::{Placement, render};
-use operator_core::cluster::refused;
+use operator_core::cluster::{Problem, refused};
 use operator_core::membership;
 
 use super::apply::Applied;
 use super::backup::founding::Founding;
-use super::error::Error;
+use super::error::{Error, isolated};
 use super::rights;
 use super::scope::{ClusterKey, Scope};
 use crate::pass::{Certificates, Pass};
@@ -65,7 +66,7 @@ pub(super) async fn reconcile(
     scope: Arc<Scope>,
 ) -> Result<Action, Error> {
     let started = Instant::now();
-    let outcome = accept(&cluster, &scope).await;
+    let outcome = isolated(accept(&cluster, &scope).boxed()).await;
     if let Err(error) = &outcome {
         report::failed(&scope, &cluster, error).await;
     }
@@ -75,7 +76,7 @@ pub(super) async fn reconcile(
 }
 
 /// Finds the spec in force and the archive to restore, and then runs the pass.
-async fn accept(cluster: &MqttCluster, scope: &Scope) -> Result<Action, Error> {
+async fn accept(cluster: &Arc<MqttCluster>, scope: &Scope) -> Result<Action, Error> {
     let Some(key) = ClusterKey::of(cluster) else {
         let name = cluster.name_any();
         return Err(Error::NoNamespace { kind: "MqttCluster".into(), name });
@@ -87,6 +88,11 @@ async fn accept(cluster: &MqttCluster, scope: &Scope) -> Result<Action, Error> {
         return Ok(Action::await_change());
     }
     let before = cluster.status.clone().unwrap_or_default();
+    let Some(cluster) = &scope.complete(cluster) else {
+        let after = refused::invalid(cluster, Problem::unreadable(cluster).as_slice(), scope.now());
+        report::write(scope, cluster, &before, &after).await?;
+        return Ok(Action::requeue(INVALID));
+    };
     let Some(cluster_id) = before.cluster_id.clone() else {
         return cluster_id::issue(scope, &key, cluster).await;
     };

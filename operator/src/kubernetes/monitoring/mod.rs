@@ -117,7 +117,8 @@ impl Monitors {
 
     async fn keep_all(&mut self) {
         let (scope, Some(kinds)) = (&*self.scope, &self.kinds) else { return };
-        let mut clusters = scope.caches.clusters.state();
+        let clusters = scope.caches.clusters.state();
+        let mut clusters = Vec::from_iter(clusters.iter().filter_map(|it| scope.complete(it)));
         clusters.retain(|cluster| cluster.metadata.deletion_timestamp.is_none());
         let owner = dashboard_owner(clusters.iter().map(Arc::as_ref)).and_then(ClusterKey::of);
         let mut before = std::mem::take(&mut self.passes);

@@ -16,6 +16,7 @@ use operator_api::user::CertificateReport;
 use operator_core::backup::Handover;
 use operator_core::cert_manager::user::offer;
 use operator_core::cluster::ValidatedCluster;
+use operator_core::decode::unreadable;
 use operator_core::policy::{Problem, UserCredential};
 use operator_core::user::batch::next_batch;
 use operator_core::user::credentials::uri;
@@ -245,6 +246,7 @@ fn asked(user: &MqttUser) -> u64 {
     let mut hasher = DefaultHasher::new();
     format!("{:?}", user.spec.authentication).hash(&mut hasher);
     (user.username(), user.secret_name(), &user.spec.cluster_ref.name).hash(&mut hasher);
+    unreadable(&user.metadata).hash(&mut hasher);
     hasher.finish()
 }
 

@@ -14,7 +14,7 @@ use super::super::cluster::brokers::{Prepared, endpoint};
 use super::super::scope::Scope;
 use super::worker::Worker;
 use crate::broker_admin::BrokerEndpoint;
-use crate::policy_sync::{Pushed, now, survey, wait_until_enforced};
+use crate::policy_sync::{Pushed, now, recall_access, survey, wait_until_enforced};
 
 /// How long the brokers get for enforcing a change before it is said that they don't yet.
 const ENFORCE_WITHIN: Duration = Duration::from_secs(2);
@@ -51,6 +51,13 @@ impl Worker {
             Standing::Unknown => return Reached::OnItsWay,
             Standing::Behind if self.restored.is_held => return Reached::OnItsWay,
             Standing::Behind => {}
+        }
+        if self.driver.must_recall_access() {
+            if recall_access(&mut self.driver, admin, &endpoints, &before).await {
+                return self.interrupt();
+            }
+            self.log_failure();
+            return Reached::NotPushed;
         }
         let pushed = {
             let _permit = self.permit().await;

@@ -7,6 +7,7 @@ use kube::ResourceExt;
 use kube::api::{Patch, PatchParams};
 use operator_api::MqttUser;
 
+use super::super::Stored;
 use super::super::error::{Error, kubernetes};
 use super::super::scope::Scope;
 
@@ -67,8 +68,8 @@ async fn try_patch(scope: &Scope, user: &MqttUser, finalizers: &[String]) -> Res
         "finalizers": finalizers,
         "resourceVersion": user.resource_version(),
     }});
-    let api = scope.api::<MqttUser>(&namespace);
-    match api.patch_metadata(&name, &PatchParams::default(), &Patch::Merge(&patch)).await {
+    let api = Stored::api::<MqttUser>(&scope.kube_client, Some(&namespace));
+    match api.patch(&name, &PatchParams::default(), &Patch::Merge(&patch)).await {
         Ok(_) => {
             scope.metrics.writes.with_label_values(&["MqttUser"]).inc();
             Ok(true)

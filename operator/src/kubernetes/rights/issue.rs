@@ -15,6 +15,7 @@ use operator_api::MqttUser;
 use operator_core::cluster::names::{
     INSTANCE_LABEL, MANAGED_BY_LABEL, MANAGER, NAME_LABEL, WATCH_LABEL,
 };
+use operator_core::decode::is_dropped;
 use operator_core::policy::Problem;
 use operator_core::user::SecretData;
 use operator_core::user::replaced::{self, Look};
@@ -186,6 +187,13 @@ async fn make(
     of: &IssueRequest<'_>,
     live: Option<&Secret>,
 ) -> Result<Issued, Problem> {
+    // A default in place of one of these would replace the user's credentials.
+    let metadata = &of.user.metadata;
+    if let Some(problem) = Problem::unreadable(metadata)
+        && ["spec.authentication", "spec.username"].iter().any(|it| is_dropped(metadata, it))
+    {
+        return Err(problem);
+    }
     let (given, now) = (given(scope, of.user).await?, scope.now());
     let Some(issuer) = issuer_of(of.user) else { return of.issue(given.as_deref(), now) };
     let secret_uid = live.and_then(|live| live.metadata.uid.as_deref()).unwrap_or_default();

@@ -130,14 +130,18 @@ impl Statuses {
         problem: &Problem,
         now: Timestamp,
     ) -> Changes {
+        let of =
+            |object: &ObjectMeta| Problem::unreadable(object).unwrap_or_else(|| problem.clone());
         let user = |user: &MqttUser, before: Option<&MqttUserStatus>| {
-            Some(user_status::refused(user, before, problem, now)).filter(|it| Some(it) != before)
+            Some(user_status::refused(user, before, &of(&user.metadata), now))
+                .filter(|it| Some(it) != before)
         };
         let acl = |acl: &MqttAcl, before: Option<&MqttAclStatus>| {
-            Some(acl_status::refused(acl, before, problem, now)).filter(|it| Some(it) != before)
+            Some(acl_status::refused(acl, before, &of(&acl.metadata), now))
+                .filter(|it| Some(it) != before)
         };
         self.compare(objects, user, acl, &|object, before| {
-            Some(kinds::refused(object, before, problem, now))
+            Some(kinds::refused(object, before, &of(object.metadata()), now))
         })
     }
 

@@ -107,6 +107,7 @@ fn cluster_of(scope: &Scope, key: &ClusterKey) -> Option<Arc<MqttCluster>> {
         .clusters
         .get(&ObjectRef::new(&key.name).within(&key.namespace))
         .filter(|cluster| cluster.metadata.deletion_timestamp.is_none())
+        .map(|cluster| scope.complete(&cluster).unwrap_or(cluster))
 }
 
 /// The users and rules that name a cluster; rules by name. Nothing depends on the order of users, and to sort many of them at

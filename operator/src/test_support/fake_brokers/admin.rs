@@ -3,13 +3,15 @@
 use broker_admin_api::{
     AddLearnerRequest, BootstrapRequest, BrokerStatus, DemoteRequest, DiagnosisReport,
     DrainRequest, DrainStatus, ErrorBody, MembershipChanged, MoveRequest, MoveStatus,
-    PolicyChangeApplied, PromoteRequest, Reason, RemoveRequest, TransferAccepted, TransferRequest,
+    PolicyChangeApplied, PromoteRequest, Reason, RemoveRequest, RightsKind, RightsName,
+    RightsRecord, TransferAccepted, TransferRequest,
 };
 use broker_policy::records::{Owner, Ownership};
 use broker_policy::{BucketIndex, BucketKeys, PolicyChange, PolicyDigests, Record, RecordKey};
 use broker_revocation::{ListChanges, ListQuery, RevokeRequest, Revoked};
-use operator_core::policy::OWNED_RECORDS_LEVEL;
+use operator_core::policy::{ACL_ACTIONS, OWNED_RECORDS_LEVEL};
 use serde::de::IgnoredAny;
+use serde_json::json;
 
 use super::FakeBrokers;
 use crate::broker_admin::{Answer, BrokerAdmin, BrokerEndpoint};
@@ -55,6 +57,40 @@ impl BrokerAdmin for FakeBrokers {
         self.answer(broker, |state| {
             let found = keys.iter().filter_map(|key| state.policy.get(key));
             Ok(found.map(|record| Record::clone(record)).collect())
+        })
+    }
+
+    fn access_record<'a>(
+        &'a self,
+        broker: &'a BrokerEndpoint,
+        asked: &'a RightsName,
+    ) -> Answer<'a, RightsRecord> {
+        let name = &asked.name;
+        let (field, key) = match asked.kind {
+            RightsKind::User => ("user", RecordKey::client(name)),
+            RightsKind::Group => ("group", RecordKey::group(name)),
+            RightsKind::Role => ("role", RecordKey::role(name)),
+        };
+        self.answer(broker, |state| {
+            let spec = match state.policy.get(&key).map(|record| &**record) {
+                Some(Record::Client(it)) => json!({"name": name, "disabled": it.disabled,
+                    "client_ids": Vec::from_iter(it.client_ids.iter().map(ToString::to_string)),
+                    "roles": it.roles, "groups": it.groups}),
+                Some(Record::Group(it)) => json!({"name": name, "roles": it.roles}),
+                Some(Record::Role(it)) => {
+                    let acls = it.acls.iter().map(|acl| {
+                        let action = ACL_ACTIONS.iter().find(|it| it.1 == acl.acl_type);
+                        json!({"action": action.map(|it| it.0), "topic": acl.topic,
+                            "allow": acl.allow, "priority": acl.priority})
+                    });
+                    json!({"name": name, "acls": Vec::from_iter(acls)})
+                }
+                _ => return Err(ErrorBody::new(Reason::NotFound, "no such record")),
+            };
+            let record = json!({field: spec, "owner": "operator", "origin": "", "editable": false,
+                "version": "", "logins": [], "users": [], "groups": [], "more": false,
+                "manifest": ""});
+            Ok(serde_json::from_value(record).expect("a record"))
         })
     }
 
