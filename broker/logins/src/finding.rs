@@ -45,8 +45,8 @@ pub enum UnusableIdentity {
     /// A rate is zero.
     #[error("publishes_per_second and bytes_per_second must be at least 1: omit them for no limit")]
     ZeroRate,
-    /// There are too many groups.
-    #[error("the groups take more than {STORED_BYTES_MAX} bytes: return fewer")]
+    /// There are too many groups or ACL rules.
+    #[error("the groups and the ACL take more than {STORED_BYTES_MAX} bytes: return fewer")]
     TooLarge,
 }
 
@@ -74,8 +74,16 @@ impl User {
         identity: Identity,
         hash: Option<PasswordHash>,
     ) -> Result<Self, UnusableIdentity> {
-        let Identity { name, mut groups, quotas, expires_at, mut grants, is_superuser, is_asked } =
-            identity;
+        let Identity {
+            name,
+            mut groups,
+            quotas,
+            expires_at,
+            mut grants,
+            is_superuser,
+            is_asked,
+            acl,
+        } = identity;
         if name.is_empty() || name.len() > NAME_BYTES_MAX || name.contains(char::is_control) {
             return Err(UnusableIdentity::Name);
         }
@@ -90,7 +98,7 @@ impl User {
         grants.sort_unstable();
         grants.dedup();
         let source = source.to_owned();
-        let mut user = OutsideUser { source, groups, quotas, grants, is_superuser, is_asked };
+        let mut user = OutsideUser { source, groups, quotas, grants, is_superuser, is_asked, acl };
         let mut rights = if is_asked { Rights::Remote } else { Rights::Stored };
         let mut stored_name = user.stored_name(&name);
         if stored_name.len() > STORED_BYTES_MAX {

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use broker_policy::login_acl::LoginRule;
 use broker_policy::outside::Grant;
 use broker_policy::{Action, PasswordHash, Quotas, RefusalReason};
 use zeroize::Zeroizing;
@@ -42,6 +43,8 @@ pub struct Identity {
     pub is_superuser: bool,
     /// Whether the source wants a question about each topic.
     pub is_asked: bool,
+    /// The login's own ACL, in order.
+    pub acl: Vec<LoginRule>,
 }
 
 impl Identity {

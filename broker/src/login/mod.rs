@@ -20,6 +20,8 @@ use broker_config::{SourceKind, TokenFrom};
 use broker_core::cluster_state::Feature;
 use broker_logins::{Chain, Identity, Question, Reply, User};
 use broker_policy::RefusalReason;
+use broker_policy::outside::OutsideUser;
+use broker_process::telemetry::LineLimit;
 use tokio::sync::watch;
 
 use broker_cluster::threads::ListenerId;
@@ -67,7 +69,7 @@ impl Logins {
         for source in &self.sources {
             let Some(remote) = source.remote_for(listener) else { continue };
             let Some(query) = remote.login_query(&question) else { continue };
-            self.check_level()?;
+            self.check_level(Feature::OutsideIdentities)?;
             let password = question.password.as_ref().map(|password| password.as_slice());
             let Reply { finding, asked_at } =
                 remote.log_in(&query, password.unwrap_or_default()).await;
@@ -75,6 +77,9 @@ impl Logins {
             if let ControlFlow::Break(user) = chain.step(finding, source.config.continue_on_refusal)
             {
                 let user = user.ok_or(chain.refusal())?;
+                if OutsideUser::with_acl(&user.stored_name).is_some() {
+                    self.check_level(Feature::LoginAcls)?;
+                }
                 let login = query.key;
                 let again = remote.look_up_query(&question).unwrap_or(query);
                 let evidence = Evidence::Answer { remote: Arc::clone(remote), login, again };
@@ -92,7 +97,7 @@ impl Logins {
         &self,
         certificate: Box<OutsideCertificate>,
     ) -> Result<Login, RefusalReason> {
-        self.check_level()?;
+        self.check_level(Feature::OutsideIdentities)?;
         let source = self.source(certificate.source()).ok_or(RefusalReason::UnknownUser)?;
         let identity =
             Identity { expires_at: certificate.expires_at, ..Identity::named(&*certificate.name) };
@@ -102,22 +107,19 @@ impl Logins {
         Ok(Login::new(source, user, source.clock.now().0, Evidence::Certificate(certificate)))
     }
 
-    /// An older broker would end the session of an outside user, and the replicas would differ.
-    fn check_level(&self) -> Result<(), RefusalReason> {
-        static WARNED: std::sync::Once = std::sync::Once::new();
-        if self
-            .feature_level
-            .as_ref()
-            .is_none_or(|level| Feature::OutsideIdentities.is_in(*level.borrow()))
-        {
+    /// An older broker would end the user's session or ignore its ACL, and the replicas would differ.
+    fn check_level(&self, feature: Feature) -> Result<(), RefusalReason> {
+        static TOO_LOW: LineLimit = LineLimit::new("more logins needed a higher feature level");
+        if self.feature_level.as_ref().is_none_or(|level| feature.is_in(*level.borrow())) {
             return Ok(());
         }
-        WARNED.call_once(|| {
-            let level = Feature::OutsideIdentities.level();
+        if TOO_LOW.allows_one() {
+            let level = feature.level();
             tracing::warn!(
-                "sources of identity need feature level {level}: finish the upgrade of all brokers"
+                ?feature,
+                "a login needs feature level {level}: finish the upgrade of all brokers"
             );
-        });
+        }
         Err(RefusalReason::SourceUnavailable)
     }
 

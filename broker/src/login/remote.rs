@@ -1,12 +1,14 @@
 //! Carries out what the scheduler of one source decides.
 
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use broker_config::Source;
 use broker_logins::{
-    Answer, Finding, Key, Keys, Load, Proof, Query, Question, Reply, Scheduler, User, Waiter,
+    Answer, Finding, Identity, Key, Keys, Load, Proof, Query, Question, Reply, Scheduler, User,
+    Waiter,
 };
-use broker_policy::{Action, RefusalReason};
+use broker_policy::{Action, RefusalReason, placeholder};
 use broker_sources::Driver;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
@@ -110,9 +112,18 @@ impl Remote {
     /// Finds the user, and checks its password and expiry.
     pub(super) async fn log_in(self: &Arc<Self>, query: &Query, password: &[u8]) -> Reply {
         let began = self.now();
-        let reply = self.verify(self.ask(query, 0).await, password).await;
+        let reply = self.ask(query, 0).await;
+        // An answer that has expired in the cache says nothing about a new login.
+        let expired_for = match &reply.finding {
+            Finding::User(User { expires_at: Some(end), .. }) => {
+                unix_time().checked_sub(Duration::from_secs(*end))
+            }
+            _ => None,
+        };
+        let reply = self.verify(reply, password).await;
         // A cached hash may predate a new password. It refuses no longer than a refusal is kept.
-        let kept = u64::try_from(self.config.refusal_cache.as_millis()).unwrap_or(u64::MAX);
+        let kept = self.config.refusal_cache.min(expired_for.unwrap_or(Duration::MAX));
+        let kept = u64::try_from(kept.as_millis()).unwrap_or(u64::MAX);
         let since = began.saturating_sub(kept);
         if matches!(reply.finding, Finding::Refused(_)) && reply.asked_at < since {
             return self.verify(self.ask(query, since).await, password).await;
@@ -187,7 +198,15 @@ impl Remote {
             _ => None,
         };
         let source = self.logged_name.as_str();
-        let user = |identity, hash| {
+        let user = |identity: Identity, hash| {
+            if identity.grants.iter().any(|grant| placeholder::foreign(&grant.topic).is_some())
+                && UNUSABLE.allows_one()
+            {
+                tracing::warn!(
+                    source,
+                    "a granted topic has an unsupported placeholder: use %u or %c"
+                );
+            }
             User::new(&self.config, identity, hash).map_err(|error| error.to_string())
         };
         let user = match answer {

@@ -39,7 +39,7 @@ impl Curl {
         Self { url, arguments: Vec::new() }.with("--cacert", broker.pki.path("ca.crt").display())
     }
 
-    fn with(&self, option: &str, value: impl ToString) -> Self {
+    pub(crate) fn with(&self, option: &str, value: impl ToString) -> Self {
         let mut this = self.clone();
         this.arguments.extend([option.to_owned(), value.to_string()]);
         this

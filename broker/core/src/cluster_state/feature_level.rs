@@ -72,6 +72,8 @@ pub enum Feature {
     /// The searches for room in a group or a long queue, and for a user's delayed messages, are
     /// bounded. Changes of the policy share a sweep.
     BoundedSearches,
+    /// A stored user name may carry the ACL of its login. Older brokers would ignore it.
+    LoginAcls,
 }
 
 impl Feature {
@@ -92,6 +94,7 @@ impl Feature {
             | Self::Sweeps
             | Self::PacedFilters => 7,
             Self::ReplayRights | Self::Streams | Self::IdempotencyKeys | Self::BoundedSearches => 8,
+            Self::LoginAcls => 9,
         }
     }
 

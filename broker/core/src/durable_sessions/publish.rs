@@ -355,7 +355,10 @@ impl Applying<'_> {
         let Due { client_id, username, message, expires_at } = due;
         let Some(publish) = message.publish() else { return };
         let authorizer = self.context.policy.authorizer(username.as_deref(), client_id.as_str());
-        if self.is_reserved(publish.topic) || !authorizer.allows(Action::Publish, publish.topic) {
+        if self.is_reserved(publish.topic)
+            || !authorizer.allows(Action::Publish, publish.topic)
+            || !authorizer.allows_flags(Action::Publish, publish.topic, publish.qos, publish.retain)
+        {
             self.applied.drops.publish_denied += 1;
             return;
         }

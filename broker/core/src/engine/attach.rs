@@ -263,7 +263,7 @@ impl Engine {
         for state in subscriptions {
             let subscription =
                 Subscription { filter: state.filter, options: state.options, id: state.id };
-            if self.sessions.may_subscribe(slot, &subscription.filter) {
+            if self.sessions.may_subscribe(slot, &subscription.filter, subscription.options.qos) {
                 self.registry().add_subscription(slot, subscription);
             }
         }

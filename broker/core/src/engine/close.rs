@@ -1,5 +1,7 @@
 //! Ends: of connections, of sessions, and the wills they leave.
 
+use broker_policy::{Action, Authorizer};
+
 use super::durable::WillEnd;
 use super::events::disconnect_reason;
 use super::publish::Publisher;
@@ -211,7 +213,7 @@ impl Engine {
         &mut self,
         now: Millis,
         will: &Will,
-        authorizer: &broker_policy::Authorizer,
+        authorizer: &Authorizer,
         publisher: Publisher,
         (client_id, username): (&crate::types::ClientId, Option<&str>),
     ) {
@@ -220,7 +222,10 @@ impl Engine {
         publish.topic = other.as_deref().unwrap_or(publish.topic);
         let source = Source("a will", client_id.as_str(), username);
         // A will has a delay of its own.
-        if self.config.is_delayed(publish.topic) || !Self::may_publish(authorizer, publish.topic) {
+        if self.config.is_delayed(publish.topic)
+            || !Self::may_publish(authorizer, publish.topic)
+            || !authorizer.allows_flags(Action::Publish, publish.topic, publish.qos, publish.retain)
+        {
             self.counters.dropped.count(super::DropReason::PublishDenied);
             self.outputs().tap(|tap| tap.withheld(source, &publish, "its user may not publish it"));
             return;

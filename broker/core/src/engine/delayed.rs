@@ -131,7 +131,7 @@ impl Engine {
         let delay = self.config.delay_of(publish.topic).ok_or(ReasonCode::TopicNameInvalid)?;
         let (seconds, topic) = (delay.0, &*delay.1);
         let session = self.sessions.get(slot).ok_or(ReasonCode::UnspecifiedError)?;
-        if !Self::may_delay(&session.authorizer, topic) {
+        if !Self::may_delay(&session.authorizer, &Publish { topic, ..*publish }) {
             return Err(ReasonCode::NotAuthorized);
         }
         let message = Message::new(&Publish { topic, ..*publish }, expiry(now, publish))
@@ -157,8 +157,11 @@ impl Engine {
     }
 
     /// No source can be asked when the message is due, so only a rule allows it.
-    pub(super) fn may_delay(client: &Authorizer, topic: &str) -> bool {
-        Self::may_publish(client, topic) && !client.is_asked(Action::Publish, topic)
+    pub(super) fn may_delay(client: &Authorizer, publish: &Publish<'_>) -> bool {
+        let Publish { topic, qos, retain, .. } = *publish;
+        Self::may_publish(client, topic)
+            && client.allows_flags(Action::Publish, topic, qos, retain)
+            && !client.is_asked(Action::Publish, topic)
     }
 
     /// Whether this engine may hold one more message, of so many bytes.
@@ -228,7 +231,7 @@ impl Engine {
         let username = username.as_deref();
         let author = Author { client_id: client_id.as_str(), username };
         let source = Source("a delayed message", client_id.as_str(), username);
-        if !author.may_publish(&self.policy, publish.topic) {
+        if !author.may_publish(&self.policy, &publish) {
             self.counters.dropped.count(DropReason::PublishDenied);
             self.outputs().tap(|tap| tap.withheld(source, &publish, "its user has lost the right"));
             return;

@@ -147,8 +147,9 @@ impl Engine {
         }
         self.readers.rights_changed(slot);
         for at in (0..session.subscriptions.len()).rev() {
-            let filter = self.sessions.get(slot).map(|s| Arc::clone(&s.subscriptions[at].filter));
-            if filter.is_some_and(|filter| !self.sessions.may_subscribe(slot, &filter)) {
+            let held = self.sessions.get(slot).map(|session| &session.subscriptions[at]);
+            if held.is_some_and(|it| !self.sessions.may_subscribe(slot, &it.filter, it.options.qos))
+            {
                 self.remove_subscription(now, slot, at);
             }
         }

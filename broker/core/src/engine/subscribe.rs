@@ -20,7 +20,7 @@ use crate::hooks::Subject;
 use crate::router::Subscriber;
 use crate::session::{RetainedCursor, SessionSlot, Sessions, Subscription};
 use crate::topic::{TopicFilter, is_shared};
-use crate::types::{ConnectionId, Millis, PacketId, SubscriptionId};
+use crate::types::{ConnectionId, Millis, PacketId, QoS, SubscriptionId};
 
 /// An answer that leaves when an interest change is known to all others.
 #[derive(Debug)]
@@ -320,12 +320,13 @@ impl Deliveries<'_> {
         let text = other.as_deref().unwrap_or(filter.filter);
         TopicFilter::parse(text, self.config.mqtt.topic_levels_max as usize)
             .map_err(|_| ReasonCode::TopicFilterInvalid)?;
+        let qos = filter.options.qos.min(listener.qos_max());
         let is_refused = self.sessions.get(slot).is_some_and(|session| {
             let connection = session.connection.and_then(|slot| self.connections.at(slot));
             connection.is_some_and(|state| state.source_refuses(&session.authorizer, text))
         });
         // With its `$share/name/`, as Mosquitto does: `#` is no right to share a Subscription.
-        if is_refused || !self.sessions.may_subscribe(slot, text) {
+        if is_refused || !self.sessions.may_subscribe(slot, text, qos) {
             self.counters.subscriptions_denied += 1;
             self.tell_denied(slot, Action::Subscribe, filter.filter);
             return Err(ReasonCode::NotAuthorized);
@@ -336,7 +337,6 @@ impl Deliveries<'_> {
         {
             return Err(ReasonCode::QuotaExceeded);
         }
-        let qos = filter.options.qos.min(listener.qos_max());
         let mut options = SubscriptionOptions { qos, ..filter.options };
         let connection = session.connection.and_then(|slot| self.connections.at(slot));
         if connection.is_some_and(|connection| connection.is_bridge) {
@@ -367,9 +367,9 @@ impl Outputs<'_> {
 }
 
 impl Sessions {
-    pub(super) fn may_subscribe(&self, slot: SessionSlot, filter: &str) -> bool {
+    pub(super) fn may_subscribe(&self, slot: SessionSlot, filter: &str, qos: QoS) -> bool {
         let session = self.get(slot);
-        session.is_some_and(|session| session.authorizer.allows(Action::Subscribe, filter))
+        session.is_some_and(|session| session.authorizer.allows_subscription(filter, qos))
     }
 
     pub(super) fn may_unsubscribe(&self, slot: SessionSlot, filter: &str) -> bool {

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use broker_policy::Action;
 use broker_policy::realm::name_of;
 
 use super::listener::ListenerRules as _;
@@ -53,9 +52,9 @@ impl Engine {
             let own = auto.filter_for(client_id, name_of(username))?;
             let text = self.config.own_filter(options, &own).unwrap_or(own);
             TopicFilter::parse(&text, LEVELS_MAX).ok()?;
-            let may = authorizer.allows(Action::Subscribe, &text);
             let qos = auto.options.qos.min(options.qos_max());
             let options = SubscriptionOptions { qos, ..auto.options };
+            let may = authorizer.allows_subscription(&text, qos);
             may.then(|| SubscriptionState { filter: text.into(), options, id: None })
         });
         given.collect()

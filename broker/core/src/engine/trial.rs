@@ -106,7 +106,9 @@ impl Engine {
             if delay_seconds.is_some() {
                 return self.try_delay(&client, &Publish { topic: &topic, ..*publish });
             }
-            match Self::may_publish(&client, &topic) || client.is_asked(Action::Publish, &topic) {
+            let may =
+                Self::may_publish(&client, &topic) || client.is_asked(Action::Publish, &topic);
+            match may && client.allows_flags(Action::Publish, &topic, publish.qos, publish.retain) {
                 true => Ok(()),
                 false => Err(denial(&client, &topic)),
             }
@@ -249,7 +251,7 @@ impl Engine {
     }
 
     fn try_delay(&self, client: &Authorizer, publish: &Publish<'_>) -> Result<(), Obstacle> {
-        if !Self::may_delay(client, publish.topic) {
+        if !Self::may_delay(client, publish) {
             return Err(denial(client, publish.topic));
         }
         let bytes = Message::new(publish, Millis::NEVER)?.bytes() as u64;

@@ -47,11 +47,13 @@ pub struct Author<'a> {
 }
 
 impl Author<'_> {
-    /// Whether this client could connect and publish to the topic now.
+    /// Whether this client could connect and publish the message now.
     #[must_use]
-    pub fn may_publish(self, policy: &Policy, topic: &str) -> bool {
+    pub fn may_publish(self, policy: &Policy, publish: &Publish<'_>) -> bool {
+        let client = policy.authorizer(self.username, self.client_id);
         policy.admits(self.username, self.client_id).is_ok()
-            && policy.authorizer(self.username, self.client_id).allows(Action::Publish, topic)
+            && client.allows(Action::Publish, publish.topic)
+            && client.allows_flags(Action::Publish, publish.topic, publish.qos, publish.retain)
     }
 }
 

@@ -49,7 +49,7 @@ use self::on_demand::Unwritten;
 use crate::codec::packet::SubscriptionOptions;
 use crate::connection::{ConnectionSlot, Identity, Will};
 use crate::topic::{TopicFilter, matches};
-use crate::types::{Claim, ClientId, Millis, SubscriptionId};
+use crate::types::{Claim, ClientId, Millis, QoS, SubscriptionId};
 
 /// Index of a session in its engine.
 pub(crate) type SessionSlot = u32;
@@ -139,7 +139,7 @@ impl Session {
     /// Whether a message of the durable queue may go to the client. The state knows no rights, so it goes
     /// on queueing for a Subscription whose right was removed while the client was away.
     #[inline]
-    pub(crate) fn may_take_queued(&self, topic: &str) -> bool {
+    pub(crate) fn may_take_queued(&self, topic: &str, qos: QoS) -> bool {
         let asked = self.durable.iter().flat_map(|view| &view.asked);
         let mut filters = self.subscriptions.iter().map(|one| &one.filter).chain(asked);
         let wants = |filter: &Arc<str>| {
@@ -147,7 +147,7 @@ impl Session {
         };
         // The second right also covers what a client has unsubscribed from, and saves the search.
         self.authorizer.allows(Action::Receive, topic)
-            && (self.authorizer.allows(Action::Subscribe, topic) || filters.any(wants))
+            && (self.authorizer.allows_subscription(topic, qos) || filters.any(wants))
     }
 
     /// Whether the client may receive a message that has waited for it.

@@ -23,8 +23,8 @@ pub(crate) const SUBSCRIBE: u8 = 4;
 pub(crate) struct Entry(pub(crate) Map<String, Value>);
 
 impl Entry {
-    /// The fields that have a meaning. The hash comes first.
-    pub(crate) const FIELDS: [&str; 11] = [
+    /// The fields that have a meaning, beside the [restrictions](crate::restrictions::NAMES). The hash comes first.
+    pub(crate) const FIELDS: [&str; 10] = [
         "password_hash",
         "password",
         "salt",
@@ -32,7 +32,6 @@ impl Entry {
         "groups",
         "disabled",
         "enabled",
-        "expires_at",
         "max_connections",
         "publishes_per_second",
         "bytes_per_second",
@@ -76,12 +75,9 @@ impl Entry {
 
     pub(crate) fn identity(&self, username: &str) -> Result<Identity> {
         let name = self.field("username", "text", name)?.unwrap_or_else(|| username.to_owned());
-        Ok(Identity {
-            groups: self.groups()?,
-            quotas: self.quotas()?,
-            expires_at: self.field("expires_at", "Unix seconds or an RFC 3339 time", time)?,
-            ..Identity::named(name)
-        })
+        let mut identity = Identity { groups: self.groups()?, ..Identity::named(name) };
+        self.restrict(&mut identity)?;
+        Ok(identity)
     }
 
     /// The answer of a source that stores password hashes.
@@ -125,7 +121,9 @@ pub(crate) fn grants(topic: &str, access: u8) -> Vec<Grant> {
     let below = if topic == "#" { Some(topic) } else { topic.strip_prefix("+/") };
     let granted = actions.into_iter().filter(|(bit, ..)| access & bit != 0);
     let grants = granted.flat_map(|(_, acl_type, roots)| {
-        let reserved = roots.iter().filter_map(move |root| Some(format!("{root}/{}", below?)));
+        // The level after `$share` is a group: `+/a/#` must not open every topic to the group `a`.
+        let roots = roots.iter().filter(move |root| **root != "$share" || below == Some("#"));
+        let reserved = roots.filter_map(move |root| Some(format!("{root}/{}", below?)));
         reserved.chain([topic.to_owned()]).map(move |topic| Grant { acl_type, topic })
     });
     grants.collect()
@@ -186,7 +184,7 @@ pub(crate) fn flag(value: &Value) -> Option<bool> {
 /// The end of the year 9999. A larger number counts milliseconds, and would never expire.
 pub(crate) const UNIX_SECONDS_MAX: i64 = 253_402_300_799;
 
-fn time(value: &Value) -> Option<u64> {
+pub(crate) fn time(value: &Value) -> Option<u64> {
     number(value).filter(|seconds| *seconds <= UNIX_SECONDS_MAX.unsigned_abs()).or_else(|| {
         let time: jiff::Timestamp = value.as_str()?.parse().ok()?;
         Some(time.as_second().try_into().unwrap_or(0))

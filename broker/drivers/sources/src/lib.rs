@@ -31,6 +31,7 @@ mod ldap;
 mod password_file;
 #[cfg(feature = "redis")]
 mod redis;
+mod restrictions;
 mod service;
 mod sql;
 

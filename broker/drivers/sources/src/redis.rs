@@ -7,6 +7,7 @@ use redis::{Cmd, FromRedisValue, cmd};
 
 use crate::driver::Ask;
 use crate::entry::{self, Entry, READ, SUBSCRIBE, TOPICS_MAX, WRITE};
+use crate::restrictions;
 use broker_remote::failure::{Failure, Result};
 use broker_remote::redis_servers::RedisServers;
 
@@ -40,11 +41,12 @@ impl Redis {
     }
 
     async fn entry(&self, key: &str) -> Result<Entry> {
+        let names = [&Entry::FIELDS[..], &restrictions::NAMES[..]].concat();
         let values: Vec<Option<Vec<u8>>> = match self.config.layout {
-            RedisLayout::Hash => self.send(cmd("HMGET").arg(key).arg(&Entry::FIELDS)).await?,
+            RedisLayout::Hash => self.send(cmd("HMGET").arg(key).arg(&names)).await?,
             RedisLayout::GoAuth => vec![self.send(cmd("GET").arg(key)).await?],
         };
-        let fields = Entry::FIELDS.into_iter().zip(values);
+        let fields = names.into_iter().zip(values);
         Ok(Entry(fields.filter_map(|(name, v)| Some((name.into(), entry::text(&v?)))).collect()))
     }
 

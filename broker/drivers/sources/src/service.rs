@@ -14,6 +14,7 @@ use url::form_urlencoded;
 
 use crate::driver::{Ask, text_password};
 use crate::entry::{self, Entry, READ, SUBSCRIBE, WRITE};
+use crate::restrictions::narrow;
 use broker_remote::failure::{Failure, Result};
 use broker_remote::files;
 use broker_remote::pool::Pool;
@@ -73,6 +74,9 @@ impl Service {
         if let Some(pool) = &self.superuser {
             let answer = self.post(pool, user, Vec::new()).await?;
             identity.is_superuser = matches!(answer, Answer::Accepted(_));
+            if let Answer::Accepted(limits) = answer {
+                narrow(identity, limits)?;
+            }
         }
         identity.is_asked = self.acl.is_some() && !identity.is_superuser;
         Ok(())
@@ -179,8 +183,10 @@ fn read(form: HttpResponse, status: StatusCode, body: &[u8], username: &str) -> 
         _ => return Err(unexpected(status)),
     }
     let lacks = |field| Failure::Source(format!("the response must be a JSON object with {field}"));
+    let json = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
+    let entry = Entry(serde_json::from_slice(json).unwrap_or_default());
     let is_accepted = match form {
-        HttpResponse::Status => true,
+        HttpResponse::Status => body.trim_ascii() != b"deny",
         HttpResponse::Text => body == b"ok",
         HttpResponse::Json => {
             // Services in Go write "Ok", and may leave it out when it is false.
@@ -189,7 +195,6 @@ fn read(form: HttpResponse, status: StatusCode, body: &[u8], username: &str) -> 
             fields.iter().any(|(name, value)| name.eq_ignore_ascii_case("ok") && *value == true)
         }
         HttpResponse::Identity => {
-            let entry = Entry(serde_json::from_slice(body).unwrap_or_default());
             return match entry.0.get("result").and_then(Value::as_str) {
                 Some("allow" | "deny") if entry.is_disabled()? => {
                     Ok(Answer::Refused(Refusal::Disabled))
@@ -201,5 +206,13 @@ fn read(form: HttpResponse, status: StatusCode, body: &[u8], username: &str) -> 
             };
         }
     };
-    Ok(if is_accepted { Answer::Accepted(Identity::named(username)) } else { DENIED })
+    // Services for EMQX and VerneMQ refuse a login with the status 200.
+    let result = entry.0.get("result").unwrap_or(&Value::Null);
+    if !is_accepted || result == "deny" || !result["error"].is_null() {
+        return Ok(DENIED);
+    }
+    if result == "ignore" || result == "next" {
+        return Ok(Answer::NotMine);
+    }
+    entry.accept(Identity::named(username))
 }

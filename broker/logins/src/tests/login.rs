@@ -67,6 +67,7 @@ fn only_the_same_identity_renews_a_lease() {
     for (finding, expected) in [
         (Finding::User(user("ann", &["b", "a"])), Ok(())),
         (Finding::User(user("ann", &["a"])), Err(LoginEnd::Changed)),
+        (Finding::User(restricted()), Err(LoginEnd::Changed)),
         (Finding::User(User { hash, ..ann.clone() }), Err(LoginEnd::Revoked)),
         (NotMine, Err(LoginEnd::Revoked)),
         (Refused(CredentialExpired), Err(LoginEnd::Expired)),
@@ -85,4 +86,11 @@ fn an_outage_ends_a_lease_after_the_caches_time_and_the_grace_period() {
         Some((now, lease.renew(now, Reply { finding: Unavailable, asked_at: now }).err()?))
     });
     assert_eq!(end, Some((160_000, LoginEnd::Unconfirmed)));
+}
+
+/// The user `ann` of the groups `a` and `b`, with an ACL that denies everything.
+fn restricted() -> User {
+    let acl = broker_policy::login_acl::parse(&"{}".parse().unwrap()).unwrap();
+    let groups = vec!["a".into(), "b".into()];
+    User::new(&source(), Identity { groups, acl, ..Identity::named("ann") }, None).unwrap()
 }

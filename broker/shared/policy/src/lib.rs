@@ -14,6 +14,7 @@ pub mod authorizer;
 mod catalogue;
 pub mod digest;
 pub mod document;
+pub mod login_acl;
 pub mod outside;
 pub mod password;
 pub mod placeholder;

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::login_acl::LoginRule;
 use crate::realm::{self, MARK};
 use crate::record::{ACLS_PER_ROLE_MAX, Acl, AclType, Quotas, Role, Substitution};
 
@@ -68,6 +69,9 @@ pub struct OutsideUser {
     /// of the will. Brokers that don't know this field go by the rules.
     #[serde(skip_serializing_if = "is_default")]
     pub is_asked: bool,
+    /// The login's own ACL, in order. Brokers below feature level 9 would ignore it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub acl: Vec<LoginRule>,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -98,6 +102,12 @@ impl OutsideUser {
         }
         user.grants.sort_unstable();
         Some(Self { source, ..user })
+    }
+
+    /// As [`Self::of`], but `None` unless the login has an ACL. Other names are not parsed.
+    pub fn with_acl(username: &str) -> Option<Self> {
+        let may_have = username.starts_with(MARK) && username.contains(r#""acl":"#);
+        may_have.then(|| Self::of(username))?.filter(|user| !user.acl.is_empty())
     }
 
     /// The user name that sessions store, outside any realm. `name` must not hold NUL.

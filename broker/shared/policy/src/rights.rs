@@ -6,6 +6,7 @@ use std::sync::Arc;
 use broker_records::{Content, Owner};
 
 use crate::authorizer::{Authorizer, Identity, RuleSource};
+use crate::login_acl::{self, LoginAcl};
 use crate::outside::{self, OutsideUser};
 use crate::realm::{self, RealmUser};
 use crate::record::{Client, DefaultAccess, Group, Quotas, Record, RecordKey, Role};
@@ -49,13 +50,14 @@ impl Policy {
         let strangers = self.strangers(username.as_deref());
         let source = self.rule_source(username.as_deref(), strangers);
         let rules = self.compiled.rule_set(source, strangers.default_access);
+        let acl = username.as_deref().and_then(|name| LoginAcl::of(name, &client_id));
         let username = match (user.realm, user.source) {
             (None, None) => username,
             (Some(_), None) => user.name.map(Arc::from),
             // Users may choose their names at a source: `ann/x` must not reach the topics of `ann`.
             (_, Some(_)) => user.name.filter(|name| !name.contains('/')).map(Arc::from),
         };
-        Authorizer::new(rules, Identity { username, client_id })
+        Authorizer::new(rules, Identity { username, client_id }, acl.map(Arc::new))
     }
 
     /// The roles of a stored user name, in evaluation order.
@@ -68,7 +70,8 @@ impl Policy {
             Record::Role(role) => Some(role.clone()),
             _ => None,
         });
-        roles.collect()
+        let acl = OutsideUser::with_acl(username).as_ref().map(login_acl::as_role);
+        acl.into_iter().chain(roles).collect()
     }
 
     /// The groups of a stored user name. A client without a record has the anonymous or the guest group.

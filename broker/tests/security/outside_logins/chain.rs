@@ -18,7 +18,7 @@ use crate::support::broker::Broker;
 use crate::support::client::{CONNACK, Client, connect, connect_with, delayed_will, packet};
 use crate::support::eventually;
 
-const SECRET: &str = "a shared secret of more than 32 bytes";
+pub(super) const SECRET: &str = "a shared secret of more than 32 bytes";
 
 fn tokens(token_from: TokenFrom) -> RawSource {
     let secret = Some(SECRET.into());
@@ -31,7 +31,7 @@ fn token(name: &str, groups: &[&str], seconds: i64) -> String {
     hs256(SECRET, &json!({"sub": name, "groups": groups, "exp": end}))
 }
 
-fn service(url: String, cache_seconds: u32) -> RawSource {
+pub(super) fn service(url: String, cache_seconds: u32) -> RawSource {
     RawSource { http: Some(HttpSource { url, ..HttpSource::default() }), ..source(cache_seconds) }
 }
 

@@ -3,6 +3,7 @@
 mod certificates;
 mod chain;
 mod databases;
+mod restrictions;
 
 use broker_admin_api::path;
 use broker_config::RawSource;

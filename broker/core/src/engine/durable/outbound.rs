@@ -150,7 +150,7 @@ impl Proposals<'_> {
         };
         let may_take = match reader.as_deref().and_then(ReaderTag::split) {
             Some((_, text)) => self.reader_takes((slot, text), &message, packet_id, dup),
-            None => Some(session.may_take_queued(message.topic())),
+            None => Some(session.may_take_queued(message.topic(), qos)),
         };
         if may_take == Some(false) {
             self.counters.dropped.receive_denied += 1;

@@ -100,7 +100,7 @@ impl Engine {
     ) -> Result<Admitted, Fault> {
         if let (Some(gate), Some(client)) = (&self.gating.gate, self.sessions.get(session))
             && let Some((_, topic)) = self.config.delay_of(publish.topic)
-            && Self::may_delay(&client.authorizer, &topic)
+            && Self::may_delay(&client.authorizer, &Publish { topic: &topic, ..*publish })
             && let Some(checks) = gate.checks(&topic)
         {
             if self.waits_for_turn(now, slot) {

@@ -78,7 +78,7 @@ impl Engine {
             return self.admit_delayed(now, slot, session, publish);
         }
         let route = self.router.take_route(publish.topic, &self.sessions);
-        let may = self.may_use_route(now, slot, session, &route);
+        let may = self.may_use_route(now, slot, session, &route, publish);
         if may == Some(true) {
             return match route.checks {
                 RouteChecks::None => Ok(Verdict::Accept(route)),
@@ -124,6 +124,7 @@ impl Engine {
         slot: ConnectionSlot,
         session: SessionSlot,
         route: &Route,
+        publish: &Publish<'_>,
     ) -> Option<bool> {
         let (Some(connection), Some(session)) =
             (self.connections.at_mut(slot), self.sessions.get(session))
@@ -134,6 +135,9 @@ impl Engine {
             return Some(true);
         }
         let (client, topic) = (&session.authorizer, &*route.topic);
+        if !client.allows_flags(Action::Publish, topic, publish.qos, publish.retain) {
+            return Some(false);
+        }
         if connection.asked.is_some() && client.is_asked(Action::Publish, topic) {
             return connection.source_allows(
                 now,
@@ -146,7 +150,9 @@ impl Engine {
         if !Self::may_publish(client, topic) {
             return Some(false);
         }
-        connection.publish_rights = [route.stamp, connection.publish_rights[0]];
+        if !client.reads_flags() {
+            connection.publish_rights = [route.stamp, connection.publish_rights[0]];
+        }
         Some(true)
     }
 

@@ -33,7 +33,13 @@ impl Engine {
         };
         let is_command = self.config.takes_commands
             && publish.topic.starts_with(CONTROL_PREFIX)
-            && session.authorizer.allows(Action::Publish, publish.topic);
+            && session.authorizer.allows(Action::Publish, publish.topic)
+            && session.authorizer.allows_flags(
+                Action::Publish,
+                publish.topic,
+                publish.qos,
+                publish.retain,
+            );
         if is_command {
             self.effects.push(Effect::Control(Box::new(ControlMessage {
                 connection: connection.id,

@@ -149,7 +149,7 @@ impl Engine {
             Turn { now, store, key, connection, is_queued, batch, batch_bytes, work, id_text };
         let Selection { group, filter, .. } = &reader.state.selection;
         let next = match group {
-            _ if !session.authorizer.allows(Action::Subscribe, filter) => {
+            _ if !session.authorizer.allows_subscription(filter, reader.state.options.qos) => {
                 Next::Denied(Action::Subscribe)
             }
             None => self.replay(&mut turn, &mut reader),

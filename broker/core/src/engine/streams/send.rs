@@ -204,7 +204,7 @@ impl Proposals<'_> {
                 value(TRY).map_or(Some(0), |it| it.parse::<u32>().ok()?.checked_sub(1))?;
             reader.member.as_mut()?.leaves_queue(id, failures, packet_id)?;
         }
-        let may_read = rights.allows(Action::Subscribe, &state.selection.filter);
+        let may_read = rights.allows_subscription(&state.selection.filter, state.options.qos);
         Some(may_read && may_have(rights, publish.topic, id <= state.past_id))
     }
 }

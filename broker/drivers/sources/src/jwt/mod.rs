@@ -17,6 +17,7 @@ use serde_json::Value;
 
 use crate::driver::{Ask, text_password};
 use crate::entry::Entry;
+use crate::restrictions::narrow;
 use crate::service::{Service, Subject};
 use crate::sql::Sql;
 use broker_remote::failure::Result;
@@ -104,7 +105,10 @@ impl Ask for Jwt {
     fn ask<'a>(&'a self, question: &'a Question, now: u64) -> BoxFuture<'a, Result<Answer>> {
         Box::pin(async move {
             let Some((token, claims)) = self.token(question) else { return Ok(Answer::NotMine) };
-            let mut answer = self.judge(token, &claims, now).await?;
+            let mut answer = match self.judge(token, &claims, now).await? {
+                Answer::Accepted(identity) => claims.accept(identity)?,
+                refusal => refusal,
+            };
             let Answer::Accepted(identity) = &mut answer else { return Ok(answer) };
             if let Some(database) = &self.database {
                 if !database.knows(&identity.name).await? {
@@ -119,9 +123,10 @@ impl Ask for Jwt {
                     return Ok(checked);
                 }
                 match service.log_in(user, Vec::new()).await? {
-                    Answer::Accepted(_) => service.add_rights(user, identity).await?,
+                    Answer::Accepted(limits) => narrow(identity, limits)?,
                     refusal => return Ok(refusal),
                 }
+                service.add_rights(user, identity).await?;
             }
             Ok(answer)
         })

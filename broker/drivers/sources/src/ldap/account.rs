@@ -4,12 +4,16 @@ use broker_logins::Refusal;
 use ldap3::SearchEntry;
 
 /// The attributes that this module reads.
-pub(super) const ATTRIBUTES: [&str; 5] = [
+pub(super) const ATTRIBUTES: [&str; 9] = [
     "userAccountControl",
     "accountExpires",
     "nsAccountLock",
     "pwdAccountLockedTime",
     "shadowExpire",
+    "pwdEndTime",
+    "krbPrincipalExpiration",
+    "loginDisabled",
+    "isEnabled",
 ];
 /// The bit of `userAccountControl` for a disabled account.
 const ACCOUNT_DISABLE: u64 = 2;
@@ -33,18 +37,38 @@ fn number(entry: &SearchEntry, attribute: &str) -> Option<u64> {
 }
 
 pub(super) fn is_disabled(user: &SearchEntry, now: u64) -> bool {
+    let is = |attribute, flag: &str| {
+        values(user, attribute).iter().any(|it| it.eq_ignore_ascii_case(flag))
+    };
     number(user, "userAccountControl").is_some_and(|flags| flags & ACCOUNT_DISABLE != 0)
-        || values(user, "nsAccountLock").iter().any(|lock| lock.eq_ignore_ascii_case("true"))
+        || is("nsAccountLock", "true")
+        || is("loginDisabled", "true")
+        || is("isEnabled", "false")
         || values(user, "pwdAccountLockedTime").iter().any(|at| at.starts_with(LOCKED_FOR_GOOD))
         || expires_at(user).is_some_and(|end| end <= now)
 }
 
-/// The end of the account in Unix seconds.
+/// The earliest end of the account in Unix seconds.
 pub(super) fn expires_at(user: &SearchEntry) -> Option<u64> {
     let set = |attribute| number(user, attribute).filter(|n| (1..i64::MAX as u64).contains(n));
-    set("accountExpires")
-        .map(|ticks| (ticks / TICKS_PER_SECOND).saturating_sub(SECONDS_BEFORE_UNIX))
-        .or_else(|| Some(set("shadowExpire")?.saturating_mul(86_400)))
+    // A time that can't be read counts as past.
+    let time = |attribute| Some(generalized_time(values(user, attribute).first()?).unwrap_or(0));
+    let ends = [
+        set("accountExpires")
+            .map(|ticks| (ticks / TICKS_PER_SECOND).saturating_sub(SECONDS_BEFORE_UNIX)),
+        set("shadowExpire").map(|days| days.saturating_mul(86_400)),
+        time("pwdEndTime"),
+        time("krbPrincipalExpiration"),
+    ];
+    ends.into_iter().flatten().min()
+}
+
+/// Unix seconds. Spec: RFC 4517 section 3.3.13.
+fn generalized_time(text: &str) -> Option<u64> {
+    let (date, time) = text.split_at_checked(8)?;
+    // The usual "never", 99991231, is beyond the range of a timestamp.
+    let time: jiff::Timestamp = format!("{}T{time}", date.min("99990101")).parse().ok()?;
+    time.as_second().try_into().ok()
 }
 
 /// The meaning of a bind's result code; `None` if it says nothing about the user.
@@ -81,8 +105,15 @@ mod tests {
             ("shadowExpire", "2", false),
             ("shadowExpire", "-1", false),
             ("accountExpires", "0", false),
+            ("isEnabled", "FALSE", true),
+            ("loginDisabled", "TRUE", true),
+            ("pwdEndTime", "19700102003000+0100", true),
+            ("pwdEndTime", "99991231235959Z", false),
+            ("krbPrincipalExpiration", "19700102000000Z", true),
+            ("krbPrincipalExpiration", "19700102000001Z", false),
         ] {
-            let attrs = [(attribute.into(), vec![value.into()])].into();
+            let later = ("accountExpires".into(), vec!["200000000000000000".into()]);
+            let attrs = [later, (attribute.into(), vec![value.into()])].into();
             let user = SearchEntry { dn: String::new(), attrs, bin_attrs: [].into() };
             assert_eq!(is_disabled(&user, 86_400), expected, "{attribute}: {value}");
         }

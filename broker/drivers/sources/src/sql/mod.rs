@@ -14,9 +14,14 @@ use serde_json::Value;
 
 use crate::driver::Ask;
 use crate::entry::{self, Entry, ITEMS_MAX, READ, SUBSCRIBE, TOPICS_MAX, WRITE};
+use crate::restrictions;
 use broker_remote::failure::{Failure, Result};
 use broker_remote::net::Login;
 use broker_remote::pool::{Pool, Protocol};
+
+/// Columns of EMQX's ACL tables that make a row deny, or limit what it allows.
+const CONDITIONS: [&str; 7] =
+    ["permission", "allow", "action", "access", "qos", "retain", "ipaddr"];
 
 /// A statement and the values that are bound to it.
 struct Query {
@@ -98,6 +103,7 @@ impl Sql {
         };
         for access in [READ, WRITE, SUBSCRIBE] {
             let rows = self.rows(text, &identity.name, Some(access)).await?;
+            rows.first().map_or(Ok(()), check_unconditional)?;
             let cells = rows.iter().filter_map(|row| row.first());
             for (column, value) in cells.filter(|(_, value)| !value.is_null()) {
                 let topic = entry::name(value).ok_or_else(|| {
@@ -127,6 +133,17 @@ impl Ask for Sql {
     }
 }
 
+/// Each row of the ACL query grants its first column, whatever the others say.
+fn check_unconditional(row: &Row) -> Result<()> {
+    let has = |name: &&str| row.iter().any(|(column, _)| column.eq_ignore_ascii_case(name));
+    match CONDITIONS.into_iter().find(has).filter(|_| row.len() > 1) {
+        Some(name) => Err(Failure::User(format!(
+            "acl_query can't enforce the column {name}; select only allowed topics, or return acl from query"
+        ))),
+        None => Ok(()),
+    }
+}
+
 fn login(config: &SqlSource) -> Login<'_> {
     let SqlSource { address, username, password, tls, .. } = config;
     Login { address, username: username.as_ref(), password: password.as_ref(), tls }
@@ -143,7 +160,10 @@ fn merge(rows: Vec<Row>) -> Result<Option<Entry>> {
         }
         groups.extend(entry.groups()?);
         groups.extend(entry.field("group_name", "text", entry::name)?);
-        entry.0.retain(|name, _| name != "groups" && Entry::FIELDS.contains(&name.as_str()));
+        entry.0.retain(|name, _| {
+            name != "groups" && Entry::FIELDS.contains(&name.as_str())
+                || restrictions::named(name).is_some()
+        });
         if merged.as_ref().is_some_and(|other| *other != entry) {
             return Err(Failure::User("the query finds several users; make it find one".into()));
         }

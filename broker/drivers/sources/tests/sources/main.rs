@@ -7,6 +7,7 @@ mod broken;
 mod jwt;
 mod ldap;
 mod redis;
+mod restrictions;
 mod service;
 mod sql;
 mod support;

@@ -3,6 +3,7 @@
 use broker_config::{RedisLayout, RedisSource, RemoteTls, TlsMode};
 use test_servers::{Redis, RedisCluster, RedisSentinels, hash};
 
+use crate::restrictions::{CASES, assert_answer};
 use crate::support::*;
 
 #[tokio::test]
@@ -22,6 +23,11 @@ async fn a_hash_in_redis_is_a_user() {
     expect(&driver, "odd", "Unusable…WRONGTYPE").await;
     expect(&driver, "*\r\nFLUSHALL\r\n", "NotMine").await;
     assert_eq!(identity(&driver, "pump", None).await.quotas.bytes_per_second, Some(9));
+    for (field, value, expected) in CASES {
+        redis.commands(&format!("SELECT 2\nHSET mqtt_user:pump {field} '{value}'"));
+        assert_answer(&driver, "pw", expected).await;
+        redis.commands(&format!("SELECT 2\nHDEL mqtt_user:pump {field}"));
+    }
     for (password, expected) in [("read", "pump [a|b]"), ("wrong", "Unavailable…")] {
         let (username, password) = (Some("reader".into()), Some(password.into()));
         let config = RedisSource { username, password, ..config.clone() };
@@ -38,7 +44,7 @@ async fn the_keys_of_go_auth_give_rights() {
     let Some(redis) = Redis::start() else { return };
     let hash = hash("pw");
     redis.commands(&format!(
-        "MSET pump {hash} root {hash} root:su true\nSADD pump:rwacls a\nSADD common:sacls b"
+        "MSET pump {hash} root {hash} root:su true\nSADD pump:rwacls a\nSADD common:sacls +/b"
     ));
     let config =
         RedisSource { layout: RedisLayout::GoAuth, superusers: true, acls: true, ..redis.source() };
@@ -46,7 +52,12 @@ async fn the_keys_of_go_auth_give_rights() {
     let pump = identity(&driver, "pump", None).await;
     assert_eq!(
         grants(&pump),
-        ["a PublishClientReceive", "a PublishClientSend", "b SubscribePattern"]
+        [
+            "$SYS/b SubscribePattern",
+            "+/b SubscribePattern",
+            "a PublishClientReceive",
+            "a PublishClientSend"
+        ]
     );
     assert!(!pump.is_superuser && identity(&driver, "root", None).await.is_superuser);
     expect(&driver, "nobody", "NotMine").await;

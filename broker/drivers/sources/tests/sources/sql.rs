@@ -5,6 +5,7 @@ use serde_json::json;
 use test_kit::soon;
 use test_servers::{MariaDb, PASSWORD, Postgres, Server, hash, hs256};
 
+use crate::restrictions::{CASES, assert_answer};
 use crate::support::*;
 
 const QUERY: &str = "SELECT * FROM devices WHERE username = $1";
@@ -71,6 +72,12 @@ async fn rows_become_answers_and_names_stay_values(dialect: &Dialect) {
     assert_eq!(login(&driver, "pump", "other").await, "WrongPassword");
     expect(&dialect.selecting("missing"), "pump", "Unavailable…missing").await;
     expect(&dialect.selecting("'maybe' AS disabled"), "pump", "Unusable…disabled must").await;
+    for (column, value, expected) in CASES {
+        assert_answer(&dialect.selecting(&format!("'{value}' AS {column}")), "pw", expected).await;
+    }
+    let denying = "SELECT topic, 'deny' AS permission FROM acls WHERE username = $1";
+    let denying = dialect.with(|sql| sql.acl_query = Some(denying.into()));
+    expect(&denying, "pump", "Unusable…the column permission").await;
     let flood = "SELECT a.* FROM devices a, devices b, devices c, devices d, devices e WHERE a.username = $1";
     expect(&dialect.with(|sql| sql.query = flood.into()), "pump", "Unusable…more than").await;
 }

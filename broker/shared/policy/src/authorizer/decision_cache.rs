@@ -47,7 +47,7 @@ impl DecisionCache {
     /// The same as [`Authorizer::allows`].
     pub fn allows(&mut self, authorizer: &Authorizer, action: Action, topic: &str) -> bool {
         let rules = &authorizer.rules;
-        if topic.len() > TOPIC_BYTES_KEPT || !rules.has_rules(action) {
+        if topic.len() > TOPIC_BYTES_KEPT || !rules.has_rules(action) || authorizer.acl.is_some() {
             return authorizer.allows(action, topic);
         }
         let identity = rules.names_matter(action).then_some(&authorizer.identity);

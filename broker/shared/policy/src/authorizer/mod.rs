@@ -19,6 +19,8 @@ mod property_test;
 
 use std::sync::Arc;
 
+use mqtt_protocol::types::QoS;
+
 pub use decision_cache::DecisionCache;
 pub use explanation::{Because, Explanation};
 pub use grants::Grants;
@@ -27,6 +29,7 @@ pub(crate) use cache::{RuleSetCache, RuleSource};
 use rule_set::{RuleSet, Verdict};
 
 use crate::digest::Digest;
+use crate::login_acl::{self, ANY_FLAGS, Flags, LoginAcl};
 use crate::record::AccessKind;
 
 /// What a client is about to do, or the broker for it.
@@ -87,11 +90,16 @@ impl Identity {
 pub struct Authorizer {
     rules: Arc<RuleSet>,
     identity: Identity,
+    acl: Option<Arc<LoginAcl>>,
 }
 
 impl Authorizer {
-    pub(crate) const fn new(rules: Arc<RuleSet>, identity: Identity) -> Self {
-        Self { rules, identity }
+    pub(crate) const fn new(
+        rules: Arc<RuleSet>,
+        identity: Identity,
+        acl: Option<Arc<LoginAcl>>,
+    ) -> Self {
+        Self { rules, identity, acl }
     }
 
     /// Names the content of the rules.
@@ -101,7 +109,11 @@ impl Authorizer {
 
     /// The same client with the rules of another one.
     pub(crate) fn under_rules_of(&self, other: &Self) -> Self {
-        Self { rules: Arc::clone(&other.rules), identity: self.identity.clone() }
+        Self {
+            rules: Arc::clone(&other.rules),
+            identity: self.identity.clone(),
+            acl: self.acl.clone(),
+        }
     }
 
     /// Whether the client may do this with the topic name (publish, receive) or the topic filter
@@ -115,23 +127,62 @@ impl Authorizer {
     /// Where the client's source [is asked](Self::is_asked), receiving and subscribing count as
     /// allowed, so that nothing is dropped before the answer. Publishing does not, except on the topic of the will.
     pub fn allows(&self, action: Action, topic: &str) -> bool {
-        self.rules.decide(action, topic, &self.identity).is_allowed()
+        self.decide(action, topic, ANY_FLAGS).is_allowed()
+    }
+
+    /// Whether a decision can depend on QoS or RETAIN, so that it can't be cached by topic.
+    #[inline]
+    pub fn reads_flags(&self) -> bool {
+        self.acl.as_ref().is_some_and(|acl| acl.reads_flags)
+    }
+
+    /// The second check of a publish or subscription, for its QoS and RETAIN flag. The other methods
+    /// answer for the most favourable ones.
+    #[inline]
+    pub fn allows_flags(&self, action: Action, topic: &str, qos: QoS, retain: bool) -> bool {
+        !self.reads_flags() || {
+            let verdict = self.decide(action, topic, login_acl::flags(qos, retain));
+            verdict.is_allowed() || matches!(verdict, Verdict::Asked { .. })
+        }
+    }
+
+    /// Whether the client may hold a subscription with this QoS.
+    pub fn allows_subscription(&self, filter: &str, qos: QoS) -> bool {
+        self.allows(Action::Subscribe, filter)
+            && self.allows_flags(Action::Subscribe, filter, qos, false)
+    }
+
+    /// The login's ACL can deny anything, but it allows only in place of default access.
+    #[inline]
+    fn decide(&self, action: Action, topic: &str, flags: Flags) -> Verdict {
+        let verdict = self.rules.decide(action, topic, &self.identity);
+        let Some(acl) = &self.acl else { return verdict };
+        match acl.decide(action, shared::real_filter(action, topic), flags) {
+            Some((rank, allow)) if !allow || matches!(verdict, Verdict::Default { .. }) => {
+                Verdict::Login { rank, allow }
+            }
+            _ => verdict,
+        }
     }
 
     /// Whether the client's source of identity has the last word about this.
     pub fn is_asked(&self, action: Action, topic: &str) -> bool {
-        matches!(self.rules.decide(action, topic, &self.identity), Verdict::Asked { .. })
+        matches!(self.decide(action, topic, ANY_FLAGS), Verdict::Asked { .. })
     }
 
     /// The decision with the reason: which ACL of which role, or which default.
     pub fn explain(&self, action: Action, topic: &str) -> Explanation {
-        let verdict = self.rules.decide(action, topic, &self.identity);
-        self.rules.explain(action, verdict)
+        match (self.decide(action, topic, ANY_FLAGS), &self.acl) {
+            (Verdict::Login { rank, .. }, Some(acl)) => acl.explain(action, rank as usize),
+            (verdict, _) => self.rules.explain(action, verdict),
+        }
     }
 
     /// Whether the other has the same rights: the same names, and rules of the same content. A
     /// session whose rights stayed the same needs no second look after a policy change.
     pub fn has_same_rights(&self, other: &Self) -> bool {
-        self.rules.key() == other.rules.key() && self.identity == other.identity
+        self.rules.key() == other.rules.key()
+            && self.identity == other.identity
+            && self.acl == other.acl
     }
 }

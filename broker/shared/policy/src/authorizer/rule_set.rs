@@ -68,6 +68,8 @@ struct Rule {
 pub(super) enum Verdict {
     /// The rule with this rank.
     Rule { rank: u32, allow: bool },
+    /// The rule of the [login's ACL](crate::login_acl) with this rank.
+    Login { rank: u32, allow: bool },
     /// Default access.
     Default { allow: bool },
     /// The user's source of identity decides.
@@ -92,6 +94,7 @@ impl Verdict {
         matches!(
             self,
             Self::Rule { allow: true, .. }
+                | Self::Login { allow: true, .. }
                 | Self::Default { allow: true }
                 | Self::Asked { for_now: true, .. }
         )
@@ -360,6 +363,7 @@ impl RuleSet {
             Verdict::Asked { .. } => {
                 return Explanation { is_allowed: false, because: Because::SourceDecides };
             }
+            Verdict::Login { .. } => Because::SourceDecides,
             Verdict::ControlTopic => Because::ControlTopic,
             Verdict::ReservedTopic => Because::ReservedTopic,
             Verdict::UnknownUser => Because::UnknownUser,

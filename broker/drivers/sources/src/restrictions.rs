@@ -1,0 +1,99 @@
+//! The fields that restrict a login. Every provider enforces them, or refuses the login. Pure.
+
+use broker_logins::{Answer, Identity, Refusal};
+use broker_policy::login_acl::{self, InvalidAcl};
+use broker_remote::failure::{Failure, Result};
+use serde_json::Value;
+
+use crate::entry::{self, Entry};
+
+/// The restrictions that every provider recognises, beside quotas and `disabled`. All but the first
+/// three are unsupported ones of EMQX, VerneMQ, Mosquitto's JWT plugins and AWS's custom authorizers.
+pub(crate) const NAMES: [&str; 14] = [
+    "acl",
+    "expire_at",
+    "expires_at",
+    "acls",
+    "clientid_override",
+    "zone_override",
+    "publish_acl",
+    "subscribe_acl",
+    "mountpoint",
+    "modifiers",
+    "publ",
+    "subs",
+    "policyDocuments",
+    "disconnectAfterInSeconds",
+];
+
+/// The restriction that a field names. Serializers turn `expire_at` into `expireAt` or `ExpireAt`.
+pub(crate) fn named(field: &str) -> Option<&'static str> {
+    fn letters(name: &str) -> impl Iterator<Item = u8> {
+        name.bytes().filter(|byte| !b"_-".contains(byte)).map(|byte| byte.to_ascii_lowercase())
+    }
+    NAMES.into_iter().find(|name| letters(name).eq(letters(field)))
+}
+
+impl Entry {
+    /// Adds this entry's restrictions to an identity.
+    pub(crate) fn restrict(&self, identity: &mut Identity) -> Result<()> {
+        narrow(identity, Identity { quotas: self.quotas()?, ..Identity::default() })?;
+        for (field, value) in self.0.iter().filter(|(_, value)| !value.is_null()) {
+            let mut limits = Identity::default();
+            match named(field) {
+                None => continue,
+                Some("expire_at" | "expires_at") => {
+                    let expected = "Unix seconds or an RFC 3339 time";
+                    limits.expires_at = self.field(field, expected, entry::time)?;
+                }
+                Some(_) if value == "" => continue,
+                Some("acl") => {
+                    limits.acl = acl(value).map_err(|error| Failure::User(error.to_string()))?;
+                }
+                Some(name) => {
+                    return Err(Failure::User(format!(
+                        "the restriction {name} is not supported; remove it, and use acl, expire_at or groups"
+                    )));
+                }
+            }
+            narrow(identity, limits)?;
+        }
+        Ok(())
+    }
+
+    /// Accepts the user within this entry's restrictions, unless the entry disables it.
+    pub(crate) fn accept(&self, mut identity: Identity) -> Result<Answer> {
+        if self.is_disabled()? {
+            return Ok(Answer::Refused(Refusal::Disabled));
+        }
+        self.restrict(&mut identity)?;
+        Ok(Answer::Accepted(identity))
+    }
+}
+
+/// A column or a Redis field holds the JSON as text.
+fn acl(value: &Value) -> Result<Vec<login_acl::LoginRule>, InvalidAcl> {
+    match value.as_str() {
+        Some(text) => {
+            login_acl::parse(&serde_json::from_str(text).map_err(|_| InvalidAcl::Format)?)
+        }
+        None => login_acl::parse(value),
+    }
+}
+
+/// Adds the restrictions of a second answer about the same login. The lower limit wins.
+pub(crate) fn narrow(identity: &mut Identity, other: Identity) -> Result<()> {
+    fn lower<T: Ord>(limit: &mut Option<T>, other: Option<T>) {
+        *limit = limit.take().into_iter().chain(other).min();
+    }
+    lower(&mut identity.expires_at, other.expires_at);
+    lower(&mut identity.quotas.connections, other.quotas.connections);
+    lower(&mut identity.quotas.publishes_per_second, other.quotas.publishes_per_second);
+    lower(&mut identity.quotas.bytes_per_second, other.quotas.bytes_per_second);
+    if identity.acl.is_empty() {
+        identity.acl = other.acl;
+    } else if !other.acl.is_empty() && other.acl != identity.acl {
+        return Err(Failure::User("the login has two different ACLs; return acl only once".into()));
+    }
+    Ok(())
+}

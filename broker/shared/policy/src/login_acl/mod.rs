@@ -1,0 +1,207 @@
+//! The ACL that an identity provider returns with a login, in EMQX's format. Pure.
+//!
+//! Its rules are part of the [stored user name](crate::outside), so every broker applies them to the
+//! client's session, will and delayed messages. The first matching rule decides.
+
+mod parse;
+#[cfg(test)]
+mod tests;
+
+use mqtt_protocol::topic::{agree_on_dollar, covers, has_wildcard, matches};
+use mqtt_protocol::types::QoS;
+use serde::{Deserialize, Serialize};
+
+use crate::outside::{OutsideUser, SOURCE_ROLE};
+use crate::{Acl, AclType, Action, Because, Explanation, Role, Substitution};
+
+pub use parse::{InvalidAcl, parse};
+
+const USERNAME: &str = "${username}";
+const CLIENT_ID: &str = "${clientid}";
+/// The longest value of a placeholder. It bounds the memory that a client can claim by its names.
+const VALUE_BYTES_MAX: usize = 256;
+
+/// A set of PUBLISH or SUBSCRIBE flags: bits 0 to 2 are the QoS levels, and 3 to 5 the same with RETAIN.
+pub(crate) type Flags = u8;
+pub(crate) const ANY_FLAGS: Flags = 0b111_111;
+
+pub(crate) const fn flags(qos: QoS, retain: bool) -> Flags {
+    1 << (qos.as_u8() + if retain { 3 } else { 0 })
+}
+
+/// One topic of one entry of the ACL. Its JSON is stored with sessions.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoginRule {
+    allow: bool,
+    #[serde(rename = "pub")]
+    publish: Flags,
+    #[serde(rename = "sub")]
+    subscribe: Flags,
+    on: Topics,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+enum Topics {
+    /// A topic filter, with placeholders.
+    Filter(String),
+    /// Exactly this topic name or filter.
+    Eq(String),
+    /// Every topic, including those that begin with `$`.
+    All,
+}
+
+impl LoginRule {
+    const fn flags(&self, action: Action) -> Flags {
+        match action {
+            Action::Publish => self.publish,
+            Action::Subscribe | Action::Receive => self.subscribe,
+            Action::Unsubscribe | Action::Replay => 0,
+        }
+    }
+
+    fn topic(&self) -> &str {
+        match &self.on {
+            Topics::Filter(topic) | Topics::Eq(topic) => topic,
+            Topics::All => "#",
+        }
+    }
+
+    fn matches(&self, action: Action, topic: &str) -> bool {
+        match &self.on {
+            Topics::Filter(filter) if self.allow => covers(filter, topic),
+            Topics::Filter(filter) => matches(filter, topic),
+            Topics::Eq(filter) if self.allow && action == Action::Receive => matches(filter, topic),
+            Topics::Eq(text) => text == topic,
+            Topics::All => true,
+        }
+    }
+
+    /// Whether the rule decides about receiving some topic that `filter` matches.
+    fn overlaps(&self, filter: &str) -> bool {
+        let (mut own, mut other) = (self.topic().split('/'), filter.split('/'));
+        if !agree_on_dollar(self.topic(), filter)
+            || !self.allow && matches!(&self.on, Topics::Eq(text) if has_wildcard(text))
+        {
+            return false;
+        }
+        loop {
+            match (own.next(), other.next()) {
+                (Some("#"), _) | (_, Some("#")) | (None, None) => return true,
+                (Some(one), Some(two)) if one == two || one == "+" || two == "+" => {}
+                _ => return false,
+            }
+        }
+    }
+
+    /// Replaces the placeholders. A value that is no plain topic level never widens access: it removes
+    /// an allow rule, and a deny rule covers at least the topics that the value could name.
+    fn bound(&self, username: &str, client_id: &str) -> Option<Self> {
+        let Topics::Filter(filter) = &self.on else { return Some(self.clone()) };
+        let mut levels = Vec::new();
+        for level in filter.split('/') {
+            let any = |is: fn(&str) -> bool| {
+                level.contains(USERNAME) && is(username)
+                    || level.contains(CLIENT_ID) && is(client_id)
+            };
+            let is_long = any(|value| value.len() > VALUE_BYTES_MAX);
+            let is_unusual = any(|value| value.is_empty() || value.contains(['/', '+', '#']))
+                || levels.is_empty() && any(|value| value.starts_with('$'));
+            if self.allow && (is_long || is_unusual) {
+                return None;
+            } else if is_long {
+                levels.push("#".to_owned());
+                break;
+            } else if any(has_wildcard) {
+                levels.push("+".to_owned());
+            } else {
+                let parts = level.split(USERNAME).map(|part| part.replace(CLIENT_ID, client_id));
+                levels.push(parts.collect::<Vec<_>>().join(username));
+            }
+        }
+        Some(Self { on: Topics::Filter(levels.join("/")), ..*self })
+    }
+
+    fn as_acl(&self, action: Action) -> Acl {
+        let acl_type = match (action, &self.on) {
+            (Action::Publish, _) => AclType::PublishClientSend,
+            (Action::Receive, _) => AclType::PublishClientReceive,
+            (_, Topics::Eq(_)) => AclType::SubscribeLiteral,
+            _ => AclType::SubscribePattern,
+        };
+        Acl { acl_type, topic: self.topic().to_owned(), priority: 0, allow: self.allow }
+    }
+}
+
+fn role_name(user: &OutsideUser) -> String {
+    format!("{SOURCE_ROLE}{}:acl", user.source)
+}
+
+/// The user's ACL as a role, for display only: a role has no conditions on flags.
+pub(crate) fn as_role(user: &OutsideUser) -> Role {
+    let acls = user.acl.iter().flat_map(|rule| {
+        let actions = [Action::Publish, Action::Subscribe].into_iter();
+        actions.filter(|action| rule.flags(*action) != 0).map(|action| rule.as_acl(action))
+    });
+    let (acls, substitution) = (acls.collect(), Substitution::Nowhere);
+    Role { acls, substitution, ..Role::new(role_name(user)) }
+}
+
+/// The ACL of one client, with its names in place of the placeholders.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct LoginAcl {
+    role: String,
+    rules: Vec<LoginRule>,
+    /// Whether a rule depends on QoS or RETAIN.
+    pub(crate) reads_flags: bool,
+}
+
+impl LoginAcl {
+    /// `None` if the login came without an ACL.
+    pub(crate) fn of(stored_name: &str, client_id: &str) -> Option<Self> {
+        let user = &OutsideUser::with_acl(stored_name)?;
+        let username = crate::realm::name_of(Some(stored_name)).unwrap_or_default();
+        let mut flags = user.acl.iter().flat_map(|rule| [rule.publish, rule.subscribe]);
+        Some(Self {
+            role: role_name(user),
+            rules: user.acl.iter().filter_map(|rule| rule.bound(username, client_id)).collect(),
+            reads_flags: flags.any(|flags| !matches!(flags, 0 | ANY_FLAGS)),
+        })
+    }
+
+    /// The rule that allows one of these `flags` or denies the last of them, and whether it allows.
+    pub(crate) fn decide(&self, action: Action, topic: &str, flags: Flags) -> Option<(u32, bool)> {
+        let checks_overlap = action == Action::Subscribe && flags != ANY_FLAGS;
+        let mut undecided = flags;
+        for (at, rule) in (0_u32..).zip(&self.rules) {
+            if rule.flags(action) & undecided != 0
+                && (rule.matches(action, topic)
+                    || checks_overlap && self.is_evaded(at as usize, topic, flags))
+            {
+                undecided &= !rule.flags(action);
+                if rule.allow || undecided == 0 {
+                    return Some((at, rule.allow));
+                }
+            }
+        }
+        None
+    }
+
+    /// Whether a wider filter would get around this deny rule. Deliveries are checked by topic alone,
+    /// so they pass if the topic is allowed at another QoS.
+    fn is_evaded(&self, at: usize, filter: &str, flags: Flags) -> bool {
+        let denial = &self.rules[at];
+        let allows_other_qos = |rule: &LoginRule| {
+            let is_other_qos = rule.subscribe != 0 && rule.subscribe & flags == 0;
+            rule.allow && is_other_qos && rule.overlaps(filter) && rule.overlaps(denial.topic())
+        };
+        !denial.allow
+            && denial.overlaps(filter)
+            && (denial.subscribe != ANY_FLAGS || self.rules[..at].iter().any(allows_other_qos))
+    }
+
+    pub(crate) fn explain(&self, action: Action, at: usize) -> Explanation {
+        let (role, acl) = (self.role.clone(), self.rules[at].as_acl(action));
+        Explanation { is_allowed: acl.allow, because: Because::Acl { role, acl } }
+    }
+}
