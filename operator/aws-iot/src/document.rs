@@ -1,5 +1,6 @@
 //! Reads a policy. Unknown and repeated keys are refused: either could hide a Deny.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::marker::PhantomData;
 
@@ -57,7 +58,7 @@ pub(crate) struct Statement {
     not_action: Option<List<String>>,
     resource: Option<List<String>>,
     not_resource: Option<List<String>>,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "condition")]
     pub(crate) condition: Map<String, Value>,
 }
 
@@ -153,6 +154,38 @@ pub(crate) fn read(file: &PolicyFile<'_>) -> Result<Policy, Problem> {
     let base = file.name.rsplit('/').next().unwrap_or(file.name);
     let stem = base.rsplit_once('.').map_or(base, |(stem, _)| stem);
     Ok(Policy { name: envelope.policy_name.unwrap_or_else(|| stem.to_owned()), statements })
+}
+
+/// A repeated operator or variable would replace an earlier test, and so widen an Allow.
+fn condition<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Map<String, Value>, D::Error> {
+    let Unique(operators) = Unique::<Unique<Value>>::deserialize(deserializer)?;
+    Ok(operators.into_iter().map(|(name, Unique(tests))| (name, Value::from_iter(tests))).collect())
+}
+
+/// An object without repeated keys.
+struct Unique<T>(BTreeMap<String, T>);
+
+impl<'de, T: Deserialize<'de>> Deserialize<'de> for Unique<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_map(Self(BTreeMap::new()))
+    }
+}
+
+impl<'de, T: Deserialize<'de>> Visitor<'de> for Unique<T> {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Self, A::Error> {
+        while let Some((key, value)) = map.next_entry::<String, T>()? {
+            if self.0.insert(key.clone(), value).is_some() {
+                return Err(de::Error::custom(format!("duplicate key `{key}` in Condition")));
+            }
+        }
+        Ok(self)
+    }
 }
 
 /// One value, or a list of them. An untagged enum would lose the place and the cause of an error.

@@ -432,3 +432,12 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_repeated_key_cannot_hide_a_condition() {
+    for condition in [r#"{"Bool": {"a": true}, "Bool": {}}"#, r#"{"Bool": {"a": 1, "a": 2}}"#] {
+        let text = document(&[statement("Allow", "Publish", "*")]);
+        let text = text.replace(r#""Effect""#, &format!(r#""Condition": {condition}, "Effect""#));
+        assert!(of_file(text.as_bytes()).unwrap_err().contains("duplicate key"));
+    }
+}

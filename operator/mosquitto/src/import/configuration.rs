@@ -140,10 +140,11 @@ fn difference(line: &Line) -> Option<(Difference, &'static str)> {
         ("max_qos" | "maximum_qos", "2") | ("message_size_limit", "0") => return None,
         ("max_qos" | "maximum_qos" | "message_size_limit", _)
         | ("accept_protocol_versions" | "websockets_origin" | "clientid_prefixes", _)
-        | ("bind_interface", _)
+        | ("bind_interface" | "ciphers" | "ciphers_tls1.3", _)
+        | ("local_username" | "bridge_ciphers" | "bridge_ciphers_tls1.3", _)
         | ("use_username_as_clientid", "true" | "1")
         | ("retain_available" | "allow_zero_length_clientid", "false" | "0")
-        | ("tls_version", "tlsv1.3") => (Wider, NOT_ENFORCED),
+        | ("tls_version" | "bridge_tls_version", "tlsv1.3") => (Wider, NOT_ENFORCED),
         ("crlfile", _) => {
             (Wider, "A cluster reads no revocation list. Suspend the users of revoked certificates")
         }

@@ -58,6 +58,10 @@ pub(super) fn read(
     let (go_auth, sources) = take_go_auth(survey, &mut security, report).unzip();
     let sources = sources.unwrap_or_default();
     if security.dynamic_security.is_some() {
+        if let Some(file) = &security.acl_file {
+            let text = "This ACL file may have denied something that dynamic security allows";
+            report.about(Wider, text, &file.text);
+        }
         for file in [security.password_file.take(), security.acl_file.take()].into_iter().flatten()
         {
             let text = "Beside dynamic security, the users and rights of these files are left out. Write MqttUsers and MqttAcls for them";

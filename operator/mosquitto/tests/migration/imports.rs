@@ -211,3 +211,22 @@ fn the_backup_has_the_policy_of_the_manifests_and_the_sessions_of_its_users() {
         assert_eq!(state.policy().revision(), policy(&there.manifests).revision());
     }
 }
+
+#[test]
+fn a_restricting_directive_is_carried_over_or_reported_as_wider() {
+    let lines = "accept_protocol_versions 5,acl_file acl,allow_zero_length_clientid false,\
+        bind_interface lo,ciphers AES256,ciphers_tls1.3 AES256,clientid_prefixes a,\
+        global_max_clients 7,global_max_connections 7,max_connections 7,max_inflight_bytes 7000,\
+        max_inflight_messages 7,max_keepalive 70,max_packet_size 7000,max_qos 0,\
+        max_queued_bytes 7000,max_queued_messages 7,max_topic_alias 0,message_size_limit 7,\
+        persistent_client_expiration 1h,retain_available false,tls_version tlsv1.3,\
+        use_username_as_clientid true,websockets_origin https://a.example";
+    let outcome = |line: &str| {
+        let conf = format!("{WITH_PLUGIN}{line}\n");
+        let there = imported(&[("conf", &conf), ("json", "{}"), ("acl", "pattern deny a\n")]);
+        (json!(there.manifests.cluster.spec), there.report.list(Wider, usize::MAX))
+    };
+    let plain = outcome("");
+    let ignored: Vec<_> = lines.split(',').filter(|line| outcome(line) == plain).collect();
+    assert_eq!(ignored, [""; 0]);
+}
