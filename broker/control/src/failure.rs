@@ -27,6 +27,9 @@ pub enum Failure {
     /// A new name has a prefix that belongs to the operator or the broker.
     #[error("Names that begin with {0:?} are reserved: choose another name")]
     Reserved(String),
+    /// A new ACL has a placeholder that would be compared as text.
+    #[error("Invalid ACL topic: {0}")]
+    Placeholder(broker_policy::placeholder::Mistake),
     /// The sender would lose its access to this API.
     #[error(
         "This would end your own access to dynamic security: let another administrator send it"

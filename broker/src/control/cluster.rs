@@ -94,7 +94,7 @@ pub(crate) async fn import_once(records: &Records, path: &Path) {
 async fn import_file(records: &Records, path: &Path) -> Result<(), String> {
     let document = import(&read_text(path)?).map_err(|error| Chain(&error).to_string())?;
     // The import happens once, so a mistake in the file could not be corrected afterwards.
-    if let Some(first) = document.skipped.first() {
+    if let Some(first) = document.skipped.first().or(document.mistaken.first()) {
         return Err(format!("{}: {}; correct the file", first.entry, first.reason));
     }
     let actor = Actor::new(Via::File, path.to_string_lossy());

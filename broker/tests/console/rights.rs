@@ -136,6 +136,7 @@ fn a_cluster_enforces_edits_keeps_owners_apart_and_shows_no_hash() {
         (path::RIGHTS_USERS, json!({"user": valve, "password": {"set": ""}}), "InvalidField"),
         (path::RIGHTS_USERS, json!({"user": {"name": "pump"}}), "OwnedByAnother"),
         (path::RIGHTS_REMOVE, user("pump"), "OwnedByAnother"),
+        (path::RIGHTS_ROLES, role("emqx", "publish", "a/${username}"), "InvalidField"),
         (path::RIGHTS_ROLES, role("k8s:mine", "publish", "#"), "InvalidField"),
         (path::RIGHTS_READ, user("nobody"), "NotFound"),
     ] {

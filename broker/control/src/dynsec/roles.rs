@@ -1,6 +1,7 @@
 //! The commands that change a role.
 
 use broker_policy::document::fields::{allows, field, flag, objects, priority, text};
+use broker_policy::placeholder::Mistake;
 use broker_policy::{Acl, AclType, Record, RecordKey, Role};
 use mqtt_protocol::topic::validate_filter;
 use serde_json::{Map, Value};
@@ -59,7 +60,7 @@ pub(super) fn modify(draft: &mut Draft<'_>, command: &Command) -> Result<(), Fai
 
 pub(super) fn add_acl(draft: &mut Draft<'_>, command: &Command) -> Result<(), Failure> {
     let name = command.rolename()?;
-    let (_, acl) = (draft.role(name)?, acl(&command.fields)?);
+    let (_, acl) = (draft.role(name)?, new_acl(&command.fields)?);
     draft.change_acls(name, &acl.topic, holders, |acls| {
         if position(acls, &acl).is_some() {
             return Err("ACL with this topic already exists".into());
@@ -91,7 +92,12 @@ fn position(acls: &[Acl], acl: &Acl) -> Option<usize> {
 
 /// Mosquitto skips a malformed entry in silence. That could drop a denial, so it is an error here.
 fn listed_acls(command: &Command) -> Result<Vec<Acl>, Failure> {
-    objects(&command.fields, "acls").map(|(_, entry)| acl(entry)).collect()
+    objects(&command.fields, "acls").map(|(_, entry)| new_acl(entry)).collect()
+}
+
+fn new_acl(object: &Map<String, Value>) -> Result<Acl, Failure> {
+    let acl = acl(object)?;
+    Mistake::in_acl(&acl).map_or(Ok(acl), |mistake| Err(Failure::Placeholder(mistake)))
 }
 
 fn acl(object: &Map<String, Value>) -> Result<Acl, Failure> {

@@ -9,6 +9,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use broker_policy::Substitution;
+use broker_policy::placeholder::{self, Mistake};
 use mqtt_protocol::topic::validate_filter;
 
 use crate::conf::{LINE_BYTES_MAX, Position};
@@ -60,6 +62,18 @@ pub struct AclRule {
     pub topic: String,
 }
 
+impl AclRule {
+    /// Finds a mistaken placeholder. A denial with another broker's then applies to any value.
+    fn check_placeholders(&mut self, is_pattern: bool) -> Option<Mistake> {
+        let names = if is_pattern { Substitution::Anywhere } else { Substitution::Nowhere };
+        let mistake = Mistake::in_topic(&self.topic, self.access != Access::Deny, names)?;
+        if self.access == Access::Deny {
+            self.topic = placeholder::widened(&self.topic);
+        }
+        Some(mistake)
+    }
+}
+
 /// An ACL file, in the order of its lines.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AclFile {
@@ -69,7 +83,7 @@ pub struct AclFile {
     pub users: BTreeMap<String, Vec<AclRule>>,
     /// For everybody.
     pub patterns: Vec<AclRule>,
-    /// Each line that is left out, and why. A denial is never among them.
+    /// Each line that is left out or has a mistaken placeholder, and why. No denial is left out.
     pub warnings: Vec<Warning>,
 }
 
@@ -120,7 +134,10 @@ impl AclFile {
             let number = u32::try_from(index + 1).unwrap_or(u32::MAX);
             let at = || Position { file: Arc::clone(&name), line: number };
             match file.line(dialect, line, &mut current) {
-                Ok(()) => {}
+                Ok(None) => {}
+                Ok(Some(mistake)) => {
+                    file.warnings.push(Warning { at: Some(at()), message: mistake.to_string() });
+                }
                 Err(Problem::Refused(problem)) => faults.push(Fault::Line { at: at(), problem }),
                 Err(Problem::Void(problem)) => {
                     let message = format!("{problem}; the line is left out");
@@ -131,14 +148,19 @@ impl AclFile {
         Faults(faults).into_result().map(|()| file)
     }
 
-    fn line(&mut self, dialect: Dialect, line: &str, current: &mut Current) -> Result<(), Problem> {
+    fn line(
+        &mut self,
+        dialect: Dialect,
+        line: &str,
+        current: &mut Current,
+    ) -> Result<Option<Mistake>, Problem> {
         if line.len() > LINE_BYTES_MAX {
             return Err(
                 format!("the line is longer than {LINE_BYTES_MAX} bytes; shorten it").into()
             );
         }
         let (word, rest) = line.split_once(dialect.blanks()).unwrap_or((line, ""));
-        let rest = rest.trim();
+        let (rest, mut mistake) = (rest.trim(), None);
         match word {
             "user" if rest.contains(UNREADABLE) => {
                 *current = Current::Nobody;
@@ -147,9 +169,12 @@ impl AclFile {
             }
             "user" => *current = self.user(rest)?,
             "topic" => {
-                let rule = rule(dialect, "topic", rest)?;
+                let mut rule = rule(dialect, "topic", rest)?;
+                let is_pattern =
+                    dialect == Dialect::GoAuth && matches!(current, Current::Anonymous);
+                mistake = rule.check_placeholders(is_pattern);
                 match current {
-                    Current::Anonymous if dialect == Dialect::GoAuth => self.patterns.push(rule),
+                    _ if is_pattern => self.patterns.push(rule),
                     Current::Anonymous => self.anonymous.push(rule),
                     Current::User(user) => self.users.entry(user.clone()).or_default().push(rule),
                     // Without this line, a pattern could grant the topic to the intended user.
@@ -159,7 +184,11 @@ impl AclFile {
                     Current::Nobody => {}
                 }
             }
-            "pattern" => self.patterns.push(rule(dialect, "pattern", rest)?),
+            "pattern" => {
+                let mut rule = rule(dialect, "pattern", rest)?;
+                mistake = rule.check_placeholders(true);
+                self.patterns.push(rule);
+            }
             // Of a password file, which was taken for this one.
             _ if word.contains([':', '$']) => {
                 let problem = "the line is none of user, topic and pattern; is this the ACL file?";
@@ -173,7 +202,7 @@ impl AclFile {
                 .into());
             }
         }
-        Ok(())
+        Ok(mistake)
     }
 
     fn user(&mut self, name: &str) -> Result<Current, Problem> {

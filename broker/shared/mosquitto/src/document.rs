@@ -1,7 +1,7 @@
 //! The file of the dynamic-security plugin -> records, with the plugin's habits. Pure.
 
 use broker_policy::document::{DocumentError, import, line_of};
-use broker_policy::{Acl, AclType, Group, Record};
+use broker_policy::{Acl, AclType, Group, Record, placeholder};
 
 use crate::conf::Position;
 use crate::fault::{Fault, Faults};
@@ -38,7 +38,11 @@ pub(crate) fn read(file: Named<'_>, texts: &PolicyTexts<'_>) -> Result<ReadPolic
             message: format!("{}: {}; this is left out{danger}", entry.entry, entry.reason),
         }
     });
-    let warnings = warnings.collect();
+    let mistakes = imported.mistaken.iter().map(|entry| Warning {
+        at: Some(at(line_of(file.text, &entry.path))),
+        message: format!("{}: {}", entry.entry, entry.reason),
+    });
+    let warnings = warnings.chain(mistakes).collect();
     let mut records = imported.records;
     adapt_document(&mut records, texts.admits_anonymous, texts.admits_guests);
     Ok(ReadPolicy { records, warnings })
@@ -50,6 +54,7 @@ pub fn adapt_document(records: &mut Vec<Record>, admits_anonymous: bool, names_u
     for record in records.iter_mut() {
         match record {
             Record::Role(role) => {
+                role.acls.iter_mut().for_each(placeholder::widen_denial);
                 role.extends_to_shared = role.acls.iter().any(allows_every_subscription);
                 add_dollar_topics(&mut role.acls);
             }

@@ -76,3 +76,26 @@ fn clients_without_a_name_come_in_where_the_listener_lets_them_whatever_the_docu
     assert!(policy(true).admits(None, "c").is_ok());
     assert!(policy(true).authorizer(None, "c").allows(Action::Publish, "t"));
 }
+
+#[test]
+fn a_denial_with_another_brokers_placeholder_is_reported_and_holds_in_either_file() {
+    let document = r#"{"defaultACLAccess": {"publishClientSend": true}, "roles": [{"rolename": "r",
+        "acls": [{"acltype": "publishClientSend", "topic": "f/${username}", "allow": false}]}],
+        "clients": [{"username": "u", "roles": [{"rolename": "r"}]}]}"#;
+    let acl_file = |text| {
+        let acl_file = Some(Named { path: "acl", text });
+        policy_records(&PolicyTexts { acl_file, admits_guests: true, ..PolicyTexts::default() })
+            .unwrap()
+    };
+    for read in [
+        read(document, false).unwrap(),
+        acl_file("pattern #\npattern deny f/${username}"),
+        acl_file("user u\ntopic deny f/{username}\ntopic #"),
+    ] {
+        let warning = read.warnings[0].to_string();
+        assert!(warning.contains(":2") && warning.contains("{username}"), "{warning}");
+        let user = Policy::from_records(read.records).unwrap().authorizer(Some("u"), "c");
+        assert!(user.allows(Action::Publish, "g/u") && !user.allows(Action::Publish, "f/u"));
+    }
+    assert!(acl_file("user u\ntopic deny f/%u").warnings[0].message.contains("plain text"));
+}

@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, HashSet};
 
 use broker_admin_api::{GroupSpec, Reason, RoleSpec, UserSpec};
 use broker_control::State;
+use broker_policy::placeholder::Mistake;
 use broker_policy::{Edit, PasswordHash, Policy, Record, RecordKey, RecordKind, Role};
 use broker_records::Owner;
 
@@ -96,6 +97,11 @@ impl View {
                 self.check_new(&key)?;
             }
             check_record(&record, old, target)?;
+            if let Record::Role(role) = &record
+                && let Some(mistake) = role.acls.iter().find_map(Mistake::in_acl)
+            {
+                return Err(invalid(mistake.to_string()));
+            }
             edit.upserts.push(record);
         } else {
             old.ok_or_else(|| missing(&key))?;

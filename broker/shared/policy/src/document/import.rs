@@ -9,6 +9,7 @@ use serde_json::{Map, Value};
 use super::DocumentForm;
 use super::fields::{allows, field, flag, objects, priority, text, texts, truncate_numbers};
 use crate::password::PasswordHash;
+use crate::placeholder::Mistake;
 use crate::record::{
     AccessKind, Acl, AclType, Client, ClientIdPattern, DefaultAccess, Group, GroupMembership,
     PRIORITY_UNSET, Quotas, Record, RecordKey, Role, RoleAssignment, Settings,
@@ -35,6 +36,8 @@ pub struct Imported {
     pub records: Vec<Record>,
     /// What was left out.
     pub skipped: Vec<SkippedEntry>,
+    /// ACLs that were kept, but have a [mistaken placeholder](Mistake).
+    pub mistaken: Vec<SkippedEntry>,
     /// The paths of all ACLs that deny, and of their roles. Leaving one out may grant access.
     pub denials: BTreeSet<String>,
     /// The form that its passwords have.
@@ -85,6 +88,7 @@ struct Reader {
     /// Where each record stands.
     places: BTreeMap<RecordKey, String>,
     skipped: Vec<SkippedEntry>,
+    mistaken: Vec<SkippedEntry>,
 }
 
 impl Reader {
@@ -127,7 +131,15 @@ impl Reader {
             } else if seen.insert((acl_type, topic.clone())) {
                 let priority = priority(entry, 0);
                 let allow = allows(entry);
-                acls.push(Acl { acl_type, topic, priority, allow });
+                let acl = Acl { acl_type, topic, priority, allow };
+                if let Some(mistake) = Mistake::in_acl(&acl) {
+                    self.mistaken.push(SkippedEntry {
+                        path,
+                        entry: what,
+                        reason: mistake.to_string(),
+                    });
+                }
+                acls.push(acl);
             } else {
                 self.skip(&path, what, "the role has another one with this acltype and topic");
             }
@@ -314,7 +326,12 @@ impl Reader {
                 }
             }
         }
-        Imported { records: valid, skipped: self.skipped, ..Imported::default() }
+        Imported {
+            records: valid,
+            skipped: self.skipped,
+            mistaken: self.mistaken,
+            ..Imported::default()
+        }
     }
 }
 
