@@ -1,5 +1,6 @@
 //! Who gets in: TLS, certificates, revocation, sources of identity and roles.
 
+mod authorisation;
 mod certificate_expiry;
 mod enrolment;
 mod outside_logins;

@@ -1,6 +1,8 @@
 //! What all tests and benchmarks share: waiting, processes, certificates, HTTP, optional programs,
-//! ports that no other test has, stored data, small extensions, and the checker of streams. IO.
+//! ports that no other test has, stored data, small extensions, the checker of streams, and the
+//! reference authoriser. IO.
 
+pub mod authorisation;
 pub mod certificates;
 pub mod guest;
 pub mod http;

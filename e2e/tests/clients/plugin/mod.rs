@@ -1,5 +1,6 @@
 //! `mqtt-operator ctl` and `kubectl-mqtt` against real brokers.
 
+mod can;
 mod clients;
 mod console;
 mod extensions;

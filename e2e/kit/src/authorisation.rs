@@ -1,0 +1,175 @@
+//! A naive reference authoriser, and seeded MqttAcls and topics for it. Pure.
+//!
+//! It follows the manual, and shares no code with the broker or the operator. Its user is `ann`.
+
+/// The source and destination of each topic rewrite that the broker must have.
+pub const REWRITES: [(&str, &str); 2] = [("old/#", "$1"), ("m/old/#", "m/$1")];
+/// The mount points of the listeners.
+pub const MOUNTS: [&str; 2] = ["", "m/"];
+/// The topics below each mount point.
+pub const TOPICS: [&str; 6] = ["a/a", "a/b", "ann/a", "ann/b", "$x/a", "$x/b"];
+const ACTIONS: [&str; 5] = ["Publish", "Receive", "Subscribe", "Unsubscribe", "Replay"];
+
+/// A linear congruential generator with its seed.
+#[derive(Debug)]
+pub struct Generator(pub u64);
+
+impl Generator {
+    /// One of the choices.
+    pub fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
+        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        choices[(self.0 >> 33) as usize % choices.len()]
+    }
+
+    /// A topic name as a publisher may spell it.
+    pub fn topic(&mut self) -> String {
+        let prefixes = ["", "", "old/", "$delayed/0/", "$delayed/0/old/", "old/$delayed/0/"];
+        [self.pick(&prefixes), self.pick(&TOPICS)].concat()
+    }
+
+    /// A topic filter as a subscriber may spell it. The stream is called `all`.
+    pub fn subscription(&mut self, group: &str) -> String {
+        let share = format!("$share/{group}/");
+        let share = self.pick(&["", &share]);
+        let stream = self.pick(&["", "", "", "$stream/all/", "$stream/all/@first/"]);
+        [share, stream, self.pick(&["", "", "old/"]), &self.filter("ann")].concat()
+    }
+
+    fn filter(&mut self, name: &str) -> String {
+        match self.pick(&["#", "a", name, "$x", "+"]) {
+            "#" => "#".to_owned(),
+            first => format!("{first}/{}", self.pick(&["a", "b", "+", "#"])),
+        }
+    }
+
+    /// Two MqttAcls, and the default access. Most have a broad Allow, so that denials matter.
+    pub fn policy(&mut self) -> Reference {
+        let mut acls = [3, 5].map(|count| (0..count).map(|_| self.rule()).collect::<Vec<_>>());
+        let (actions, topic) = (ACTIONS.into(), self.pick(&["#", "#", "+/#", "$x/#"]).to_owned());
+        acls[1].push(Rule { allows: true, is_literal: false, actions, topic, priority: 0 });
+        let defaults = ACTIONS[..4].iter().copied().filter(|_| self.pick(&[true, false])).collect();
+        Reference { acls, defaults }
+    }
+
+    fn rule(&mut self) -> Rule {
+        let is_literal = self.pick(&[true, false, false, false]);
+        let (name, actions) = match is_literal {
+            true => ("ann", vec!["Subscribe", "Unsubscribe"]),
+            false => {
+                (self.pick(&["%u", "${username}"]), vec![self.pick(&ACTIONS), self.pick(&ACTIONS)])
+            }
+        };
+        let topic = [self.pick(&["", "", "m/"]), &self.filter(name)].concat();
+        let (allows, priority) = (self.pick(&[true, false, false]), self.pick(&[0, 1]));
+        let actions = ACTIONS.into_iter().filter(|action| actions.contains(action)).collect();
+        Rule { allows, is_literal, actions, topic, priority }
+    }
+}
+
+#[derive(Debug)]
+struct Rule {
+    allows: bool,
+    is_literal: bool,
+    actions: Vec<&'static str>,
+    topic: String,
+    priority: i32,
+}
+
+/// The policy, and the authoriser.
+#[derive(Debug)]
+pub struct Reference {
+    acls: [Vec<Rule>; 2],
+    /// The actions that are allowed where no rule matches.
+    pub defaults: Vec<&'static str>,
+}
+
+impl Reference {
+    /// Whether `ann` may do this with a real topic or filter.
+    pub fn allows(&self, action: &str, real: &str) -> bool {
+        let applies = |rule: &&Rule| {
+            let topic = rule.topic.replace("%u", "ann").replace("${username}", "ann");
+            rule.actions.contains(&action)
+                && if rule.is_literal { topic == real } else { covers(&topic, real) }
+        };
+        let rule = self.acls.iter().find_map(|rules| {
+            rules.iter().filter(applies).max_by_key(|rule| (rule.priority, !rule.allows))
+        });
+        rule.map_or(self.defaults.contains(&action), |rule| rule.allows)
+    }
+
+    /// The same for what a client writes.
+    pub fn allows_spelling(&self, action: &str, mount: &str, text: &str) -> bool {
+        let real = resolve(mount, text);
+        let needs_replay = action == "Subscribe" && is_replay(text);
+        self.allows(action, &real) && (!needs_replay || self.allows("Replay", &real))
+    }
+
+    /// The MqttAcls in YAML.
+    pub fn manifests(&self) -> [String; 2] {
+        let rule = |Rule { allows, is_literal, actions, topic, priority }: &Rule| {
+            let effect = if *allows { "Allow" } else { "Deny" };
+            let how = if *is_literal { "Literal" } else { "Pattern" };
+            format!(
+                "{{effect: {effect}, actions: {actions:?}, topics: [{topic:?}], match: {how}, priority: {priority}}},"
+            )
+        };
+        [0, 1].map(|at| {
+            let rules: String = self.acls[at].iter().map(rule).collect();
+            manifest(
+                "MqttAcl",
+                &format!("generated-{at}"),
+                &format!("subjects: [{{user: ann}}], rules: [{rules}]"),
+            )
+        })
+    }
+
+    /// `spec.policy` of the MqttCluster in YAML.
+    pub fn settings(&self) -> String {
+        let field = |action: &&str| {
+            let access = if self.defaults.contains(action) { "Allow" } else { "Deny" };
+            format!("{}: {access},", action.to_lowercase())
+        };
+        format!("{{defaultAccess: {{{}}}}}", ACTIONS[..4].iter().map(field).collect::<String>())
+    }
+}
+
+/// A YAML document with an object of the cluster `fleet`.
+pub fn manifest(kind: &str, name: &str, fields: &str) -> String {
+    format!(
+        "---\napiVersion: mqtt.dunlin.io/v1alpha1\nkind: {kind}\nmetadata: {{name: {name}}}\n\
+         spec: {{clusterRef: {{name: fleet}}, {fields}}}\n"
+    )
+}
+
+/// The real topic or filter of a generated spelling.
+pub fn resolve(mount: &str, text: &str) -> String {
+    let levels: Vec<_> = text.split('/').collect();
+    match &levels[..] {
+        // The rewrite leaves the mount point in front, so nothing behind it is a prefix.
+        ["old", rest @ ..] if !mount.is_empty() => [mount, &rest.join("/")].concat(),
+        ["$share" | "$delayed" | "$stream", _, rest @ ..] | ["old" | "@first", rest @ ..] => {
+            resolve(mount, &rest.join("/"))
+        }
+        _ => [mount, text].concat(),
+    }
+}
+
+/// Whether a subscription reads a stream's past, or joins a consumer group.
+pub fn is_replay(text: &str) -> bool {
+    text.contains("@first") || text.contains("/$stream/")
+}
+
+/// Whether the filter matches everything that `other` matches, level by level.
+pub fn covers(filter: &str, other: &str) -> bool {
+    fn levels(filter: &[&str], other: &[&str]) -> bool {
+        match (filter, other) {
+            (["#"], _) | ([], []) => true,
+            ([own, filter @ ..], [level, other @ ..]) => {
+                (own == level || *own == "+" && *level != "#") && levels(filter, other)
+            }
+            _ => false,
+        }
+    }
+    let [own, others] = [filter, other].map(|text| text.split('/').collect::<Vec<_>>());
+    filter.starts_with('$') == other.starts_with('$') && levels(&own, &others)
+}
