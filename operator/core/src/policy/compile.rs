@@ -151,6 +151,7 @@ fn contributions<'a>(
         if let Some(reason) = holds_back_replay {
             facts.problems.extend(hold_back_replay(&mut rules, reason));
         }
+        facts.problems.extend(rules.iter().flat_map(|rule| rule.skipped.clone()));
         facts.notes.extend(prefix_notes(&rules));
         facts.subjects = subjects.users.len();
         contributions.push(Contribution { name, rules, subjects });

@@ -412,3 +412,15 @@ fn a_deny_with_another_brokers_placeholder_works_or_is_reported_and_denies_more(
         assert_eq!(topics.join(" "), allowed, "{topic}");
     }
 }
+
+#[test]
+fn an_allow_with_an_unsupported_placeholder_is_reported_and_spares_the_other_topics() {
+    let objects = Objects::from_yaml(
+        "kind: MqttUser\nmetadata: {name: a}\nspec: {clusterRef: {name: fleet}}\n---\n\
+         kind: MqttAcl\nmetadata: {name: r}\nspec: {clusterRef: {name: fleet}, subjects: [{user: a}], \
+         rules: [{effect: Allow, actions: [Publish], topics: ['%m', 'f/${username}']}]}",
+    );
+    assert!(facts(&objects.compile()).contains("InvalidTopic: spec.rules[0].topics[0]"));
+    let user = objects.policy().authorizer(Some("a"), "c");
+    assert_eq!(["f/a", "x", "%m"].map(|it| user.allows(Action::Publish, it)), [true, false, false]);
+}

@@ -22,6 +22,8 @@ pub(super) struct ValidRule<'a> {
     pub(super) topics: Vec<Cow<'a, str>>,
     pub(super) topic_match: TopicMatch,
     pub(super) priority: i32,
+    /// Allowed topics with unsupported placeholders. They grant nothing, so the rest stays valid.
+    pub(super) skipped: Vec<Problem>,
 }
 
 impl ValidRule<'_> {
@@ -60,7 +62,7 @@ fn check_rule<'a>(index: usize, rule: &'a AclRule, problems: &mut Vec<Problem>) 
         );
         actions.retain(|action| is_subscription(*action));
     }
-    let (mut topics, mut topic_match) = (Vec::new(), rule.match_);
+    let (mut topics, mut skipped, mut topic_match) = (Vec::new(), Vec::new(), rule.match_);
     for (position, topic) in rule.topics.iter().enumerate() {
         let field = format!(".topics[{position}]");
         let mut topic = Cow::Borrowed(topic.as_str());
@@ -69,10 +71,12 @@ fn check_rule<'a>(index: usize, rule: &'a AclRule, problems: &mut Vec<Problem>) 
         }
         if let Some(level) = placeholder::foreign(&topic) {
             let mistake = Mistake::Foreign(level.to_owned()).to_string();
-            report(ProblemReason::InvalidTopic, &field, &mistake);
             if rule.effect == Effect::Allow {
+                let message = format!("spec.rules[{index}]{field}: {mistake}");
+                skipped.push(Problem::new(ProblemReason::InvalidTopic, message));
                 continue;
             }
+            report(ProblemReason::InvalidTopic, &field, &mistake);
             // Another MqttAcl, or the default access, may allow what this was meant to deny.
             (topic, topic_match) = (placeholder::widened(&topic).into(), TopicMatch::Pattern);
         }
@@ -88,7 +92,15 @@ fn check_rule<'a>(index: usize, rule: &'a AclRule, problems: &mut Vec<Problem>) 
             topics.push(topic);
         }
     }
-    ValidRule { index, effect: rule.effect, actions, topics, topic_match, priority: rule.priority }
+    ValidRule {
+        index,
+        effect: rule.effect,
+        actions,
+        topics,
+        topic_match,
+        priority: rule.priority,
+        skipped,
+    }
 }
 
 /// A note for each Deny that names a prefix which brokers remove before they authorise.
