@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use broker_config::{Config, Durability};
+use broker_policy::Policy;
+use broker_policy::placeholder::Mistake;
 use tokio::sync::mpsc;
 
 use super::StartError;
@@ -40,6 +42,7 @@ pub(super) fn shared(
     // A statement of its own: while it is borrowed the state machine can't announce another policy,
     // and `retained` would wait for the state machine: for ever.
     let policy = meta.policy().borrow().policy.clone();
+    log_mistaken_denials(&policy);
     Ok(WorkerShared {
         clock,
         engine: engine(config),
@@ -59,6 +62,20 @@ pub(super) fn shared(
         hub,
         workers: Arc::clone(workers),
     })
+}
+
+/// Versions before 0.3.0 stored ACLs with other brokers' placeholders.
+fn log_mistaken_denials(policy: &Policy) {
+    const ROLES_MAX: usize = 20;
+    let mistakes = policy.roles().filter_map(|role| {
+        let mut denials = role.acls.iter().filter(|acl| !acl.allow);
+        let mistake =
+            denials.find_map(|acl| Mistake::in_topic(&acl.topic, false, role.substitution));
+        Some((&role.name, mistake?))
+    });
+    for (role, error) in mistakes.take(ROLES_MAX) {
+        tracing::warn!(role, %error, "a stored ACL denies nothing");
+    }
 }
 
 /// Running worker threads.
