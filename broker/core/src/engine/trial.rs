@@ -164,9 +164,8 @@ impl Engine {
         action: Action,
         text: &str,
     ) -> Result<(String, Explanation), Obstacle> {
-        let has_streams = self.durable.store().is_some_and(|store| !store.streams().is_empty());
         let address =
-            inner_filter(text, has_streams).and(StreamAddress::parse(text)).transpose()?;
+            inner_filter(text, self.has_streams()).and(StreamAddress::parse(text)).transpose()?;
         let named = address.map_or(text, |address| address.filter);
         let filter = self.config.own_filter(self.config.options(listener), named);
         let filter = filter.unwrap_or_else(|| named.to_owned());

@@ -129,7 +129,10 @@ impl Engine {
         let filters =
             unsubscribe.filters.iter().take(self.config.sessions.subscriptions_max as usize);
         for (place, text) in filters.enumerate() {
-            let Some((_, reader)) = self.readers.find(slot, text) else { continue };
+            let Some((_, reader)) = self.readers.find(slot, text) else {
+                served.extend(self.unsubscribe_absent_reader(slot, text).map(|code| (place, code)));
+                continue;
+            };
             if !self.sessions.may_unsubscribe(slot, &reader.state.selection.filter) {
                 served.insert(place, ReasonCode::NotAuthorized);
             } else if rulings.get(place).and_then(Ruling::refusal).is_none() {
@@ -138,6 +141,24 @@ impl Engine {
             }
         }
         served
+    }
+
+    /// The answer about a stream that the session doesn't read. `None`: the filter is an ordinary one.
+    fn unsubscribe_absent_reader(&self, slot: SessionSlot, text: &str) -> Option<ReasonCode> {
+        let inner = super::inner_filter(text, true)
+            .and_then(|_| super::inner_filter(text, self.has_streams()))?;
+        let listener = self.listeners().options_of_session(slot);
+        let real =
+            |text: &str| self.config.own_filter(listener, text).unwrap_or_else(|| text.into());
+        let is_ordinary = self.sessions.get(slot)?.subscription(&real(text)).is_some();
+        (!is_ordinary).then(|| match self.sessions.may_unsubscribe(slot, &real(inner)) {
+            true => ReasonCode::NoSubscriptionExisted,
+            false => ReasonCode::NotAuthorized,
+        })
+    }
+
+    pub(in crate::engine) fn has_streams(&self) -> bool {
+        self.durable.store().is_some_and(|store| !store.streams().is_empty())
     }
 
     /// Ends a reader or its connection, if its turn has asked for that.
