@@ -159,7 +159,6 @@ struct World {
 }
 
 impl Drop for World {
-    #[expect(clippy::print_stderr, reason = "a timeout has no other way to name its case")]
     fn drop(&mut self) {
         if std::thread::panicking() {
             let (acls, settings) = (self.reference.manifests().concat(), self.reference.settings());
