@@ -1,4 +1,4 @@
-# Builds of other commits. Shared by previous.sh and instructions.sh, which run in the repository's top folder.
+# Builds of other commits. The scripts that source this file run in the repository's root.
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/dunlin
 
 # The last tag before this commit, or else the commit in e2e/PREVIOUS.
@@ -13,17 +13,23 @@ commit_of() {
 	return 1
 }
 
-# build_commit COMMIT PROFILE_FOLDER DESTINATION ARGUMENTS_OF_CARGO...: the destination appears with the programs, or not at all.
-build_commit() (
-	commit=$1 profile=$2 destination=$3; shift 3
-	target=${CARGO_TARGET_DIR:-target}; mkdir -p "$target"; target=$(cd "$target" && pwd)
+# check_out COMMIT: extracts it into $tree, inside the temporary directory $work.
+check_out() {
 	work=$(mktemp -d)
 	trap 'rm -rf "$work"' EXIT
-	git archive "$commit" | tar -x -C "$work"
-	cd "$work"
+	tree=$work/release
+	mkdir "$tree"
+	git archive "$1" | tar -x -C "$tree"
+}
+
+# build_tree PROFILE_DIRECTORY DESTINATION ARGUMENTS_OF_CARGO...: the destination appears with the programs, or not at all.
+build_tree() (
+	profile=$1 destination=$2; shift 2
+	target=${CARGO_TARGET_DIR:-target}; mkdir -p "$target"; target=$(cd "$target" && pwd)
+	cd "$tree"
 	# Both builds share their libraries. Cargo keeps the project's crates apart only by the wrapper's path, which is new each time.
 	ln -s "$(command -v env)" env
-	RUSTC_WORKSPACE_WRAPPER=$work/env CARGO_BUILD_BUILD_DIR=$target CARGO_TARGET_DIR=$work/target \
+	RUSTC_WORKSPACE_WRAPPER=$tree/env CARGO_BUILD_BUILD_DIR=$target CARGO_TARGET_DIR=$tree/target \
 		"${CARGO:-cargo}" build --quiet --locked --workspace "$@" >&2
 	mkdir -p programs "$(dirname "$destination")"
 	find "target/$profile" -maxdepth 1 -type f -executable -exec cp {} programs \;

@@ -11,6 +11,7 @@ target=${CARGO_TARGET_DIR:-target}
 "${CARGO:-cargo}" build --workspace --release --bin mqtt-broker --bin mqtt-bench
 if [ ! -d "$cache/release/$commit" ]; then
 	echo "== building the broker of $commit" >&2
-	build_commit "$commit" release "$cache/release/$commit" --release --bin mqtt-broker
+	check_out "$commit"
+	build_tree release "$cache/release/$commit" --release --bin mqtt-broker
 fi
 "$target/release/mqtt-bench" instructions --binaries "$target/release" --beside "$cache/release/$commit"
