@@ -34,8 +34,10 @@ LINTED   = RUSTC_WORKSPACE_WRAPPER=clippy-driver CLIPPY_ARGS=-Dwarnings $(CARGO)
 # The SDK and its example are outside the workspace.
 ON_SDK   = for crate in sdk/rust examples/extension; do CARGO_TARGET_DIR=$(TARGET)/tmp/sdk $(CARGO) $(1) --manifest-path $$crate/Cargo.toml $(2); done
 WASM    := wasm32-unknown-unknown
+# The oldest supported release, 0.1.0.
+OLDEST  := ad1a8324
 # The parts of `make verify`.
-CHECKS := $(addprefix check-,format clippy sdk console without-drivers rustdoc tree licences charts workflows go)
+CHECKS := $(addprefix check-,format clippy sdk console without-drivers rustdoc tree compatibility licences charts workflows go)
 
 .PHONY: $(CHECKS) help build build-quick run example-fleet example-pipeline example-bridge example-schemas example-extension example-stream test test-full test-console screenshot test-tools test-previous test-confined test-long sim chaos fuzz e2e e2e-pki bench bench-instructions bench-micro verify fix crds images push images-multiarch push-multiarch arm-test chart deb install-test clean
 
@@ -84,9 +86,8 @@ $(CONSOLE)/node_modules: $(CONSOLE)/package-lock.json
 test-tools: ## fetch Paho, MQTT.js, encoders of Protobuf and Avro, a login service, AssemblyScript and Kafka for the tests that use them
 	./e2e/tools.sh
 
-test-previous: ## build the previous version once, and test upgrades from it
-	./e2e/previous.sh >/dev/null
-	ONLY=previous ./e2e/test.sh
+test-previous: ## build the previous version once, and test upgrades from it (FROM=commit)
+	broker=$$(./e2e/previous.sh $(FROM)); DUNLIN_PREVIOUS_BROKER=$$broker ONLY=previous ./e2e/test.sh
 
 test-confined: ## extensions that misbehave, with the profiles release and quick
 	for profile in quick release; do \
@@ -96,6 +97,7 @@ test-confined: ## extensions that misbehave, with the profiles release and quick
 
 test-long: ## the tests that neither tier of CI has time for: the installation from git, fuzzing, chaos and arm64; and upgrades
 	$(MAKE) test-previous
+	$(MAKE) test-previous FROM=$(OLDEST)
 	$(MAKE) test-confined
 	$(MAKE) install-test
 	$(MAKE) fuzz
@@ -132,7 +134,7 @@ bench-instructions: ## instructions for a message and a connection, beside the p
 bench-micro: ## decode, encode, match, rights, without sockets (ARGS='-- decode' selects)
 	$(CARGO) bench --package broker-core --bench micro $(ARGS)
 
-verify: ## read-only checks: format, lints, docs, layers, conformance, licences, advisories, generated files
+verify: ## read-only checks: format, lints, docs, layers, conformance, compatibility, licences, advisories, generated files
 	@./xtask/verify-tools.sh $(VERIFY_WITHOUT)
 	@$(MAKE) --no-print-directory $(filter-out $(VERIFY_WITHOUT:deny=check-licences) $(VERIFY_WITHOUT:helm=check-charts) $(VERIFY_WITHOUT:npm=check-console),$(CHECKS))
 ifeq ($(filter machete,$(VERIFY_WITHOUT)),)
@@ -163,6 +165,9 @@ check-tree:
 	$(TARGET)/debug/xtask conformance
 	$(TARGET)/debug/xtask crds --check
 	$(TARGET)/debug/xtask reference --check
+# It reads the generated files, which check-tree compares with the code.
+check-compatibility:
+	./xtask/compatibility.sh
 check-licences:
 	$(CARGO) fetch --quiet --locked
 	$(CARGO) deny --offline check licenses bans sources $$(./xtask/verify-tools.sh advisories)

@@ -6,6 +6,7 @@ use anyhow::Context;
 use clap::Parser;
 
 mod capacity;
+mod compatibility;
 mod conformance;
 mod crds;
 mod dependencies;
@@ -21,6 +22,11 @@ mod tidy;
 #[derive(Parser)]
 #[command(name = "xtask")]
 enum Task {
+    /// Lists the breaking changes since the previous release. Run it with `make check-compatibility`.
+    Compatibility {
+        /// The directory that xtask/compatibility.sh has prepared.
+        work: PathBuf,
+    },
     /// Checks that docs/reference/conformance.md names a module and a test for every statement of MQTT.
     Conformance,
     /// Writes the CustomResourceDefinitions to crds/ and the chart, the health checks for Argo CD and the capacity guide's table, or checks them.
@@ -41,6 +47,7 @@ enum Task {
 
 fn main() -> anyhow::Result<()> {
     match Task::parse() {
+        Task::Compatibility { work } => compatibility::run(&root()?, &work),
         Task::Conformance => conformance::run(&root()?),
         Task::Crds { check } => crds::run(&root()?, check),
         Task::Reference { check } => reference::run(&root()?, check),

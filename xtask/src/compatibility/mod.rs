@@ -1,0 +1,150 @@
+//! Compares the public interfaces with those of the previous release. IO: reads files.
+//!
+//! `docs/reference/compatibility.md` states the rules. `xtask/compatibility.sh` prepares the input.
+
+mod library;
+mod schema;
+mod text;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::Path;
+
+use anyhow::{Context as _, Result, ensure};
+use serde_json::Value;
+
+use crate::tidy::{code_of, files_of_type, is_test};
+
+/// The items of an interface, each with the properties that its users rely on.
+#[derive(Default)]
+struct Interface(BTreeMap<String, Item>);
+
+#[derive(Default)]
+struct Item {
+    /// What users may use. Removing an entry is a breaking change.
+    provides: BTreeSet<String>,
+    /// What users must supply or handle. Adding an entry is a breaking change.
+    requires: BTreeSet<String>,
+}
+
+impl Interface {
+    fn item(&mut self, name: &str) -> &mut Item {
+        self.0.entry(name.to_owned()).or_default()
+    }
+
+    /// The breaking changes from this interface to `new`.
+    fn breaks(&self, new: &Self) -> Vec<String> {
+        if self.0.is_empty() {
+            return vec!["nothing was found in the release: adapt xtask/src/compatibility".into()];
+        }
+        let mut breaks = Vec::new();
+        for (name, old) in &self.0 {
+            let Some(new) = new.0.get(name) else {
+                breaks.push(format!("{name} was removed"));
+                continue;
+            };
+            let lost = old.provides.difference(&new.provides);
+            breaks.extend(lost.map(|lost| format!("{name} no longer has {lost}")));
+            let added = new.requires.difference(&old.requires);
+            breaks.extend(added.map(|added| format!("{name} now requires {added}")));
+        }
+        breaks
+    }
+}
+
+/// Fails with a list of all breaking changes. `work` holds the release's source tree in `release`,
+/// and rustdoc's JSON in `old` and `new`.
+pub(crate) fn run(root: &Path, work: &Path) -> Result<()> {
+    let release = work.join("release");
+    let mut breaks = Vec::new();
+    let mut report = |subject: &str, found: Vec<String>| {
+        breaks.extend(found.into_iter().map(|line| format!("{subject}: {line}")));
+    };
+    for ((subject, old), (_, new)) in interfaces(&release)?.iter().zip(interfaces(root)?) {
+        report(subject, old.breaks(&new));
+    }
+    let both = |file: &str| anyhow::Ok([parse(&release, file)?, parse(root, file)?]);
+    for file in files_of_type("yaml", &[release.join("crds")])? {
+        let file = file.strip_prefix(&release)?.to_string_lossy();
+        report(&file, schema::crd(&both(&file)?));
+    }
+    report("admin API", schema::openapi(&both("docs/reference/openapi.json")?));
+    report("chart", schema::input(&both("charts/mqtt-operator/values.schema.json")?));
+    report("chart", schema::values(&both("charts/mqtt-operator/values.yaml")?));
+
+    let library = |name: &str| {
+        let [old, new] = ["old", "new"].map(|side| parse(work, &format!("{side}/{name}.json")));
+        library::interfaces(&[old?, new?])
+    };
+    for name in ["operator_api", "broker_admin_api", "dunlin_extension"] {
+        let [old, new] = library(name)?;
+        report("library", old.breaks(&new));
+    }
+    let (client, [old, new]) = (library("mqtt_client")?, library("mqtt_protocol")?);
+    report("library", client[0].breaks(&client[1]));
+    report("library", library::exposed(old, &client[0]).breaks(&new));
+    ensure!(
+        breaks.is_empty(),
+        "these changes break users of the previous release (see docs/reference/compatibility.md):\n{}",
+        breaks.join("\n")
+    );
+    Ok(())
+}
+
+fn interfaces(tree: &Path) -> Result<[(&'static str, Interface); 6]> {
+    let code = sources(tree, |_| true)?;
+    let exporters = sources(tree, |file| file.contains("/src/metrics"))?;
+    Ok([
+        ("command line", text::commands(&read(tree, "docs/reference/commands.md")?)),
+        ("environment", text::variables(&code)),
+        ("metrics", text::metrics(&read(tree, "docs/reference/metrics.md")?, &exporters)),
+        ("broker.toml", text::keys(&read(tree, "docs/reference/broker-toml.md")?)),
+        ("Makefile", text::targets(&read(tree, "Makefile")?)),
+        ("dunlin.h", text::header(&read(tree, "sdk/c/dunlin.h")?)),
+    ])
+}
+
+/// The selected source files of the broker and the operator, without their tests.
+fn sources(tree: &Path, is_selected: impl Fn(&str) -> bool) -> Result<String> {
+    let mut code = String::new();
+    for file in files_of_type("rs", &[tree.join("broker"), tree.join("operator")])? {
+        let file = file.strip_prefix(tree)?.to_string_lossy();
+        if is_selected(&file) && !is_test(&file) {
+            code += code_of(&read(tree, &file)?);
+        }
+    }
+    Ok(code)
+}
+
+fn read(tree: &Path, file: &str) -> Result<String> {
+    let path = tree.join(file);
+    fs::read_to_string(&path).with_context(|| format!("read {}", path.display()))
+}
+
+fn parse(tree: &Path, file: &str) -> Result<Value> {
+    let text = read(tree, file)?;
+    if file.ends_with(".json") {
+        return serde_json::from_str(&text).context(file.to_owned());
+    }
+    serde_yaml::from_str(&text).context(file.to_owned())
+}
+
+fn list(value: &Value) -> impl Iterator<Item = &Value> + Clone {
+    value.as_array().into_iter().flatten()
+}
+
+fn entries(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    value.as_object().into_iter().flatten()
+}
+
+/// Applies each edit (from, to, expected) to `old`. It must cause a break that contains `expected`,
+/// or no break if that is empty.
+#[cfg(test)]
+fn assert_edits(old: &str, edits: &[[&str; 3]], breaks: impl Fn([&str; 2]) -> Vec<String>) {
+    for [from, to, expected] in edits {
+        assert!(old.contains(from), "{from}");
+        let found = breaks([old, &old.replace(from, to)]).join("\n");
+        let is_right = found.contains(expected) && found.is_empty() == expected.is_empty();
+        assert!(is_right, "{from} -> {to}: expected {expected:?}, found {found:?}");
+    }
+}
