@@ -231,7 +231,7 @@ fn a_stand_alone_broker_keeps_its_sessions_and_messages_and_can_edit_its_old_rec
 
 #[test]
 fn the_stored_folders_of_released_stand_alone_brokers_open() {
-    for version in ["8f80ee7", "d37022e", "b0e0da6"] {
+    for version in ["8f80ee7", "d37022e", "b0e0da6", "ad1a832"] {
         let broker = Mosquitto::new();
         test_kit::unpack(&format!("{version}-alone"), broker.folder.path());
         takes_up(broker);

@@ -194,7 +194,7 @@ fn until_in_cluster(
 }
 
 /// The records of an extension, as the operator makes them. `keys` are those of its table.
-fn records(name: &str, module: &[u8], hooks: &[&str], keys: &str) -> Vec<Record> {
+pub(crate) fn records(name: &str, module: &[u8], hooks: &[&str], keys: &str) -> Vec<Record> {
     let spec: ExtensionSpec = toml::from_str(&table_keys(name, keys)).unwrap();
     let facts = ModuleFacts::of(module, hooks.iter().map(|&hook| hook.to_owned()).collect());
     let mut all = facts.pieces(module).unwrap();

@@ -7,4 +7,5 @@ mod full_disk;
 mod identity;
 mod kill;
 mod queues_on_disk;
+mod released;
 mod torn_log;

@@ -27,7 +27,10 @@ pub fn unpack(name: &str, folder: &Path) {
 /// The archive can't be written.
 pub fn store(kind: &str, folder: &Path) {
     if let Ok(version) = std::env::var("DUNLIN_STORE_AS") {
-        let arguments = ["-c", "--exclude=logs", "--exclude=*.out", "--numeric-owner", "."];
+        // These files hold absolute paths, and are written again at each start.
+        let excluded =
+            "--exclude=logs --exclude=*.out --exclude=session.json --exclude=fleet-?.toml";
+        let arguments = Vec::from_iter(excluded.split(' ').chain(["-c", "--numeric-owner", "."]));
         tar(&arguments, &archive(&format!("{version}-{kind}")), folder);
     }
 }

@@ -47,7 +47,7 @@ pub(crate) fn turn() -> MutexGuard<'static, ()> {
     TURN.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// A copy of the quickstart's manifests. It names the previous version, whose programs run no other.
+/// A copy of the quickstart's manifests. It names the oldest release, which all versions can run.
 pub(crate) fn quickstart(folder: &Path) -> Result<PathBuf> {
     let manifests = folder.join("manifests");
     std::fs::create_dir(&manifests)?;

@@ -17,6 +17,7 @@ mod mosquitto_rr;
 mod mqttjs;
 mod outsiders;
 mod plugin;
+mod released;
 mod restart;
 mod rumqttc_checks;
 mod rumqttc_client;

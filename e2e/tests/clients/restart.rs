@@ -47,7 +47,7 @@ fn goes_on_with_the_state_of(earlier: &Path, flags: [&[&str]; 2]) -> Result<()> 
     let folder = tempfile::tempdir()?;
     let (manifests, state) = (quickstart(folder.path())?, folder.path().join("state"));
     if !flags[0].is_empty() {
-        // The previous operator runs only the version of the broker that it is given.
+        // The operator of 0.1.0 runs only the version of the broker that it is given.
         let cluster = "cluster.yaml";
         std::fs::copy(root().join("examples/quickstart").join(cluster), manifests.join(cluster))?;
     }
