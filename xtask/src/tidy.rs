@@ -15,8 +15,9 @@ const FILE_LINES_MAX: usize = 500;
 const LONG_FILES: [(&str, usize); 0] = [];
 
 /// Crates that know no socket or runtime, not even through their dependencies.
-const PURE: [&str; 15] = [
+const PURE: [&str; 16] = [
     "broker-backoff",
+    "broker-redact",
     "broker-backup",
     "broker-certificates",
     "broker-control",

@@ -5,6 +5,7 @@
 use std::net::SocketAddr;
 use std::pin::Pin;
 
+use broker_redact::Sensitive;
 use serde::{Deserialize, Serialize};
 
 use crate::router::Message;
@@ -122,9 +123,9 @@ pub enum Accepted {
     /// It is committed.
     Yes,
     /// It has failed a schema for this reason, and is committed as diverted or flagged.
-    Marked(String),
+    Marked(Sensitive),
     /// A schema, an extension or a full stream has refused it for this reason, and nobody gets it.
-    Refused(String),
+    Refused(Sensitive),
     /// The named feed is full and has counted it as dropped. Or it found no room among the retained
     /// messages, or in any of the durable sessions that want it; other receivers have it.
     Full,

@@ -8,6 +8,7 @@ use std::fmt;
 use std::net::SocketAddr;
 
 use broker_admin_api::SchemaOutcome;
+use broker_redact::Sensitive;
 
 use crate::codec::ReasonCode;
 use crate::codec::packet::{Publish, PublishProperties};
@@ -106,7 +107,7 @@ pub struct Decision {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Remark {
     /// It names the extension.
-    pub text: String,
+    pub text: Sensitive,
     /// What the client is told. With `Success` it hears of no error.
     pub code: ReasonCode,
     /// Whether the extension could not look at it now, so that another attempt may pass.
@@ -133,23 +134,23 @@ pub struct Failure {
     /// The schema's name.
     pub schema: String,
     /// The field and its fault. It quotes no value.
-    pub reason: String,
+    pub reason: Sensitive,
     /// What became of the message. A copy is kept for review if it is `Flagged`.
     pub outcome: SchemaOutcome,
 }
 
-impl fmt::Display for Failure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "schema {}: {}", self.schema, self.reason)
-    }
-}
-
 impl Failure {
+    /// `schema NAME: REASON`.
+    #[must_use]
+    pub fn text(&self) -> Sensitive {
+        self.reason.at(format_args!("schema {}", self.schema))
+    }
+
     /// The feed and the stamp of the message's copy for review; `None` unless it is flagged.
     #[must_use]
     pub fn review(&self, stamp: &Stamp) -> Option<(String, Stamp)> {
         (self.outcome == SchemaOutcome::Flagged).then(|| {
-            let stamp = Stamp { note: Some(self.reason.clone()), ..stamp.clone() };
+            let stamp = Stamp { note: Some(self.reason.reveal().to_owned()), ..stamp.clone() };
             (format!("{REVIEW_FEED_PREFIX}{}", self.schema), stamp)
         })
     }
@@ -194,7 +195,7 @@ impl Decision {
             Ruling::Pass | Ruling::Filter(..) => return decision,
             Ruling::Message(made) => {
                 let (code, is_transient) = (ReasonCode::Success, false);
-                (Verdict::Changed(made.0), Remark { text: made.1, code, is_transient })
+                (Verdict::Changed(made.0), Remark { text: made.1.into(), code, is_transient })
             }
             Ruling::Refused(remark) => (Verdict::Refuse, *remark),
         };
@@ -206,9 +207,9 @@ impl Decision {
 
     /// The remark or the failure that has decided, as a Reason String; empty without one.
     #[must_use]
-    pub fn reason(&self) -> String {
+    pub fn reason(&self) -> Sensitive {
         let remark = self.remark.as_ref().map(|remark| remark.text.clone());
-        remark.or_else(|| self.failures.first().map(Failure::to_string)).unwrap_or_default()
+        remark.or_else(|| self.failures.first().map(Failure::text)).unwrap_or_default()
     }
 
     /// What the publisher of a message that nobody gets is told.
@@ -219,15 +220,17 @@ impl Decision {
 
     /// What becomes of a message on `topic`, in words.
     #[must_use]
-    pub fn words(&self, topic: &str) -> String {
+    pub fn words(&self, topic: &str) -> Sensitive {
         let (Verdict::Changed(made), None) = (&self.verdict, &self.remark) else {
             return self.reason();
         };
         match (self.failures.is_empty(), made.topic() == topic) {
-            (true, true) => "a schema transforms it".to_owned(),
-            (true, false) => format!("a schema moves it to {}", made.topic()),
-            (false, true) => format!("it is flagged by {}", self.reason()),
-            (false, false) => format!("it goes to {} after {}", made.topic(), self.reason()),
+            (true, true) => "a schema transforms it".into(),
+            (true, false) => format!("a schema moves it to {}", made.topic()).into(),
+            (false, true) => self.reason().map(|why| format!("it is flagged by {why}")),
+            (false, false) => {
+                self.reason().map(|why| format!("it goes to {} after {why}", made.topic()))
+            }
         }
     }
 

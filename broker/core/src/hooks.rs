@@ -6,6 +6,8 @@
 use std::fmt;
 use std::net::SocketAddr;
 
+use broker_redact::Sensitive;
+
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
 use crate::gate::{Memory, Remark};
@@ -128,7 +130,7 @@ pub enum Ruling {
 impl Ruling {
     /// The code and the text of a refusal.
     #[must_use]
-    pub fn refusal(&self) -> Option<(ReasonCode, &str)> {
+    pub fn refusal(&self) -> Option<(ReasonCode, &Sensitive)> {
         let Self::Refused(remark) = self else { return None };
         Some((remark.code, &remark.text))
     }

@@ -121,7 +121,7 @@ impl SchemaGate {
         let Judgement { verdict, mut passed, mut failures, also, steps, .. } =
             examination.conclude(&for_sql(arrival, &user, &self.site), &context);
         let reason = reason_of(&verdict);
-        failures.sort_by_cached_key(|failure| Some(&*failure.to_string()) != reason);
+        failures.sort_by_cached_key(|failure| Some(&*failure.reveal()) != reason);
         let mut decision = Decision {
             verdict: Verdict::Pass,
             failures: failures.into_iter().map(failure_of).collect(),
@@ -172,7 +172,7 @@ impl SchemaGate {
         (decision.verdict, decision.also) = (Verdict::Refuse, Vec::new());
         if let Some(at) = transformer {
             let schema = all[passed.remove(at).schema].name().to_owned();
-            let reason = format!("the transformed message is larger than {max} bytes");
+            let reason = format!("the transformed message is larger than {max} bytes").into();
             decision
                 .failures
                 .insert(0, Failure { schema, reason, outcome: SchemaOutcome::Refused });

@@ -144,7 +144,7 @@ impl Tallies {
             at_ms: now.0.cast_signed(),
             topic: cut(topic),
             client_id: cut(client_id),
-            reason: failure.reason.clone(),
+            reason: failure.reason.to_string(),
             outcome: failure.outcome,
         };
         let (name, mut schemas) = (failure.schema.clone(), self.schemas());

@@ -93,7 +93,10 @@ fn the_last_failures_are_few_and_short_and_the_newest_comes_first() {
         let publish = Publish { topic: &topic, ..publish(HOT) };
         let decision = gate.decide(&Arrival { client_id: &topic, ..arrival(&publish) }).unwrap();
         assert_eq!(decision.verdict, Verdict::Refuse);
-        assert!(decision.reason().starts_with("schema s: temperature "), "{decision:?}");
+        assert!(
+            decision.reason().to_string().starts_with("schema s: temperature "),
+            "{decision:?}"
+        );
     }
     let tally = tallies.of(&spec);
     assert_eq!((tally.passed, tally.failed, tally.last_failures.len()), (0, 30, 20));
@@ -125,7 +128,7 @@ fn the_failure_that_decides_comes_first_and_a_diverted_message_keeps_its_propert
     let decision = gate(&specs, &Tallies::default()).decide(&arrival(&publish)).unwrap();
     let failures = decision.failures.iter().map(|it| (&*it.schema, it.outcome));
     assert!(failures.eq([("b", Diverted), ("a", Diverted)]), "{decision:?}");
-    let (made, reason) = (changed(&decision), decision.reason());
+    let (made, reason) = (changed(&decision), decision.reason().to_string());
     assert_eq!((made.topic, made.qos, made.payload), ("invalid/t/a", publish.qos, HOT.as_bytes()));
     let user = [("unit", "C"), ("schema-failure", &*reason), ("original-topic", "t/a")];
     assert_eq!(made.properties.user_properties, UserProperties::from_pairs(&user));
@@ -172,7 +175,10 @@ fn only_marks_may_make_a_packet_larger_than_the_broker_takes() {
     let doubling = SchemaSpec { transform, versions: vec![], ..spec("d", FailureAction::Flag) };
     let refused = decide(&mut gate(&[&doubling], &tallies), &payload).unwrap();
     assert_eq!(refused.verdict, Verdict::Refuse);
-    assert_eq!(refused.reason(), "schema d: the transformed message is larger than 200 bytes");
+    assert_eq!(
+        refused.reason().to_string(),
+        "schema d: the transformed message is larger than 200 bytes"
+    );
     assert_eq!((tallies.of(&doubling).passed, tallies.of(&doubling).failed), (0, 1));
 }
 

@@ -12,6 +12,7 @@ use broker_extension::{
 };
 use broker_process::sync::lock;
 use broker_process::vital::panic_message;
+use broker_redact::Sensitive;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::timeout;
 
@@ -88,7 +89,7 @@ impl Lease {
         if let Some(guest) = self.guest.take() {
             guest.abandon(event);
         }
-        Step::Ended(Ending { answer: Err(why), deeds: Vec::new() })
+        Step::Ended(Ending { answer: Err(why.into()), deeds: Vec::new() })
     }
 
     pub(super) fn is_ready(&self) -> bool {
@@ -181,7 +182,7 @@ impl Extension {
     }
 
     /// Starts an instance, unless the lease has one.
-    async fn fill(&self, lease: &mut Lease) -> Result<(), String> {
+    async fn fill(&self, lease: &mut Lease) -> Result<(), Sensitive> {
         if let (None, Some((program, _))) = (&lease.guest, &self.program) {
             lease.guest = Some(Guest::new(&**program, Arc::clone(&self.setup))?);
             self.drive(lease, &mut Event::new(Hook::Start), Step::Needs(0)).await.answer?;
@@ -193,7 +194,13 @@ impl Extension {
     pub(super) async fn start(self: Arc<Self>) -> Result<Arc<Self>, String> {
         let mut lease = self.lease().await.ok_or("it has no instance")?;
         let started = timeout(self.timeout(), self.fill(&mut lease)).await;
-        started.unwrap_or_else(|_| Err(self.late(Hook::Start))).map(|()| self)
+        let Err(why) = started.unwrap_or_else(|_| Err(self.late(Hook::Start))) else {
+            return Ok(self);
+        };
+        if why.is_redacted() {
+            self.setup.hint(why.clone());
+        }
+        Err(why.to_string())
     }
 
     fn timeout(&self) -> Duration {
@@ -273,11 +280,11 @@ impl Extension {
         }
     }
 
-    fn late(&self, hook: Hook) -> String {
+    fn late(&self, hook: Hook) -> Sensitive {
         let millis = self.setup.spec.limits.timeout_ms;
         format!(
             "{hook} failed: it did not end within {millis} ms: make it quicker, or raise its time limit"
-        )
+        ).into()
     }
 
     /// Counts a call that began at this time and took this fuel.
@@ -287,7 +294,7 @@ impl Extension {
         stripe: usize,
         event: &Event,
         (at, fuel): (Instant, u64),
-        answer: Result<Answer, String>,
+        answer: Result<Answer, Sensitive>,
     ) -> Outcome {
         let (journal, is_refusal) = (&self.setup.journal, matches!(answer, Ok(Answer::Refuse(..))));
         journal.count(stripe, at.elapsed().as_nanos() as u64, fuel, is_refusal);

@@ -7,6 +7,7 @@ use broker_cluster::feeds::Feeds;
 use broker_core::feed::{Accepted, FeedError, Publication};
 use broker_extension::Setup;
 use broker_process::blocking::spawn_blocking;
+use broker_redact::Sensitive;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
@@ -18,7 +19,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 /// Why a message is not published.
 pub(super) struct Unpublished {
-    pub(super) why: String,
+    pub(super) why: Sensitive,
     /// Whether another attempt may succeed.
     pub(super) is_transient: bool,
 }
@@ -74,16 +75,14 @@ async fn run(feeds: Feeds, mut queue: mpsc::Receiver<Parcel>) {
                         ("the queues or the retained messages are full".into(), true)
                     }
                     Ok(_) => ("it is too large, or its topic is reserved".into(), false),
-                    Err(error) => (error.to_string(), true),
+                    Err(error) => (error.to_string().into(), true),
                 };
-                let why = format!(
-                    "its message to {:?} is not published: {why}",
-                    publication.message.topic()
-                );
+                let topic = publication.message.topic();
+                let why = why.at(format_args!("its message to {topic:?} is not published"));
                 Some(Unpublished { why, is_transient })
             });
             if let Err(Err(unheard)) = done.send(refusals.last().map_or(Ok(()), Err)) {
-                setup.hint(&unheard.why);
+                setup.hint(unheard.why);
             }
         }
     }

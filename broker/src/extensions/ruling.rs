@@ -46,12 +46,12 @@ pub(crate) fn refusal(name: &str, hook: Hook, outcome: Outcome) -> Remark {
     let is_transient = outcome == Outcome::Unavailable;
     let (code, text) = match outcome {
         Outcome::Answered(Answer::Refuse(code, reason)) => {
-            (code, format!("extension {name}: {reason}"))
+            (code, reason.at(format_args!("extension {name}")))
         }
         Outcome::Answered(Answer::Discard) => {
-            (ReasonCode::Success, format!("extension {name} discards it"))
+            (ReasonCode::Success, format!("extension {name} discards it").into())
         }
-        _ => (failure, format!("extension {name} has failed")),
+        _ => (failure, format!("extension {name} has failed").into()),
     };
     Remark { text, code, is_transient }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use broker_core::router::Message;
 use broker_extension::{Answer, Deed, Ending, Event, Field, Guest, Hook, Nowhere, Setup};
 use broker_policy::realm::name_of;
+use broker_redact::Sensitive;
 
 use super::InForce;
 use super::extension::{Extension, Outcome};
@@ -72,23 +73,28 @@ fn try_one(extension: &Extension, event: &mut Box<Event>) -> (String, Outcome) {
         called = Some(request.server.authority.clone());
         Err("a trial sends no request".to_owned())
     };
-    let ending = Guest::new(&**program, Arc::new(setup)).and_then(|mut guest| {
-        guest.call(&mut Event::new(Hook::Start), &mut fetch).answer?;
-        let Ending { answer, deeds } = guest.call(event, &mut fetch);
-        Ok((answer?, deeds))
-    });
+    let ending =
+        Guest::new(&**program, Arc::new(setup)).map_err(Sensitive::from).and_then(|mut guest| {
+            guest.call(&mut Event::new(Hook::Start), &mut fetch).answer?;
+            let Ending { answer, deeds } = guest.call(event, &mut fetch);
+            Ok((answer?, deeds))
+        });
+    // The payload is the caller's own, but the secrets are not.
+    let shown = |text: &Sensitive| {
+        if real.secrets.is_empty() { text.reveal().to_owned() } else { text.to_string() }
+    };
     let (answer, deeds) = match (called, ending) {
         (Some(server), _) => {
             let words = format!("it asks {server}, which a trial leaves out");
             return (words, Outcome::Answered(Answer::Pass));
         }
-        (None, Err(why)) => return (why, Outcome::Failed),
+        (None, Err(why)) => return (shown(&why), Outcome::Failed),
         (None, Ok(ending)) => ending,
     };
     let (topic, after) =
         (event.text(Field::Topic).unwrap_or_default(), message_of(event, Default::default()));
     let mut words = match &answer {
-        Answer::Refuse(_, reason) => format!("it refuses the message: {reason}"),
+        Answer::Refuse(_, reason) => format!("it refuses the message: {}", shown(reason)),
         Answer::Discard => "it discards the message".to_owned(),
         _ if after == before => "it lets the message pass".to_owned(),
         _ if before.is_some_and(|it| it.topic() == topic) => "it changes the message".to_owned(),

@@ -6,6 +6,7 @@ use std::time::Duration;
 use broker_bridge::{Bridge, Report, Status};
 use broker_config::BridgeSpec;
 use broker_core::feed::{FeedError, Queued};
+use broker_redact::Sensitive;
 
 use super::health::{Health, Problem};
 use super::letter::{Cause, Letters};
@@ -36,9 +37,9 @@ impl BridgeWork {
             site: site.feeds.site(),
             status: &status,
             now: &|| site.meta.now(),
-            dead_letter: &|queued: &Queued, action: &str, reason: &str| {
+            dead_letter: &|queued: &Queued, action: &str, reason: &Sensitive| {
                 let cause = Cause::new(reason, None, Some(action.to_owned()));
-                health.error(cause.reason(), "a message became a dead letter");
+                health.error(cause.redacted(), "a message became a dead letter");
                 letters.write(queued, &cause)
             },
         };

@@ -11,6 +11,7 @@ use broker_core::engine::LOOP_GUARD_PROPERTY;
 use broker_core::feed::{Publication, Queued, Stamp};
 use broker_core::router::Message;
 use broker_core::types::{Millis, QoS};
+use broker_redact::Sensitive;
 use serde::{Deserialize, Serialize};
 
 use super::plan::Key;
@@ -23,10 +24,13 @@ const REASON_CHARACTERS_MAX: usize = 600;
 const PREVIEW_BYTES: usize = 1_024;
 
 /// Why a message is a dead letter. Its JSON is the note of the kept message.
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Cause {
+    /// It may quote the payload, so it goes only where the payload goes.
     reason: String,
+    #[serde(skip)]
+    redacted: String,
     /// Counted from 1.
     action: Option<u32>,
     /// The note that the message gets when it is replayed.
@@ -34,10 +38,12 @@ pub(super) struct Cause {
 }
 
 impl Cause {
-    pub(super) fn new(reason: &str, action: Option<u32>, note: Option<String>) -> Self {
+    pub(super) fn new(reason: &Sensitive, action: Option<u32>, note: Option<String>) -> Self {
         // A target may quote the payload, and MQTT's strings allow no control characters.
-        let printable = reason.chars().map(|c| if c.is_control() { ' ' } else { c });
-        Self { reason: printable.take(REASON_CHARACTERS_MAX).collect(), action, note }
+        let printable = |c: char| if c.is_control() { ' ' } else { c };
+        let reason =
+            reason.map(|it| it.chars().map(printable).take(REASON_CHARACTERS_MAX).collect());
+        Self { reason: reason.reveal().into(), redacted: reason.to_string(), action, note }
     }
 
     fn of(kept: &Queued) -> Self {
@@ -48,8 +54,9 @@ impl Cause {
             .unwrap_or_default()
     }
 
-    pub(super) fn reason(&self) -> &str {
-        &self.reason
+    /// The reason for the status and the log.
+    pub(super) fn redacted(&self) -> &str {
+        &self.redacted
     }
 }
 
@@ -83,7 +90,7 @@ impl Letters {
         let (id, timestamp) = (stamp.id.to_string(), stamp.received_at.0.to_string());
         let action = cause.action.map(|action| action.to_string());
         let mut pairs = vec![
-            ("reason", cause.reason()),
+            ("reason", cause.reason.as_str()),
             (self.key.kind.as_str(), &self.key.name),
             ("topic", original.topic),
             ("clientid", &stamp.client_id),

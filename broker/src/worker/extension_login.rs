@@ -15,6 +15,7 @@ use broker_logins::{Identity, User};
 use broker_policy::Policy;
 use broker_policy::outside::{LoginEnd, OutsideUser, in_realm};
 use broker_policy::realm::name_of;
+use broker_redact::Sensitive;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep_until};
 
@@ -48,7 +49,7 @@ pub(super) struct Admitted {
 }
 
 /// What a client that is not let in is told.
-pub(super) type Refusal = (ReasonCode, String);
+pub(super) type Refusal = (ReasonCode, Sensitive);
 
 impl ExtensionLogins {
     pub(super) fn take_step(&self, connection: ConnectionId) -> Option<NextStep> {
@@ -161,7 +162,7 @@ impl Worker {
                 Some(Err(refusal)) => worker.turn_away(id, &refusal),
                 None => {
                     let text = "no extension knows this authentication method on this listener";
-                    worker.turn_away(id, &(ReasonCode::BadAuthenticationMethod, text.to_owned()));
+                    worker.turn_away(id, &(ReasonCode::BadAuthenticationMethod, text.into()));
                 }
             }
         });
@@ -208,14 +209,14 @@ impl Worker {
             let is_same = name_of(Some(username)) == name_of(Some(&admitted.username))
                 && (before.source, before.groups) == (now.source, now.groups);
             if !is_same {
-                return Some(Err((ReasonCode::NotAuthorized, LoginEnd::Changed.text().to_owned())));
+                return Some(Err((ReasonCode::NotAuthorized, LoginEnd::Changed.text().into())));
             }
             self.extension_logins.renew(id, &event);
             return Some(Ok(ExchangeOutcome::Proved { username: Arc::clone(username), data }));
         }
         let username = Arc::clone(&admitted.username);
         if !self.may_enter(&socket, &username, client_id) {
-            return Some(Err((ReasonCode::QuotaExceeded, QUOTA_USED.to_owned())));
+            return Some(Err((ReasonCode::QuotaExceeded, QUOTA_USED.into())));
         }
         self.look_after(&socket, client_id, admitted, &event);
         Some(Ok(ExchangeOutcome::Proved { username, data }))
@@ -250,9 +251,10 @@ impl Worker {
             admitted.map(|()| username).map_err(|reason| reason.to_string())
         });
         Some(match username {
-            Err(why) => {
-                Err((ReasonCode::NotAuthorized, format!("extension {name} lets it in, but {why}")))
-            }
+            Err(why) => Err((
+                ReasonCode::NotAuthorized,
+                format!("extension {name} lets it in, but {why}").into(),
+            )),
             Ok(username) => {
                 let admitted = Admitted { extension: name.to_owned(), username, is_asked };
                 self.with_will(connection, (policy, client_id), admitted).await

@@ -32,8 +32,10 @@ impl Worker {
         let Some(topic) = topic.filter(|topic| client.is_asked(Action::Publish, topic)) else {
             return Ok(user);
         };
-        let failed =
-            (ReasonCode::ServerUnavailable, format!("extension {} has failed", user.extension));
+        let failed = (
+            ReasonCode::ServerUnavailable,
+            format!("extension {} has failed", user.extension).into(),
+        );
         let question = (Action::Publish, topic.into());
         let answer = self.authorise(connection, client_id, &user, question).await.ok_or(failed)?;
         if let Some(name) = with_will(&user.username, &answer.topic).filter(|_| answer.is_allowed) {

@@ -54,10 +54,11 @@ fn each_misdeed_is_confined_to_its_call_follows_on_failure_and_shows_in_the_stat
             assert_eq!(next(), (format!("{name} fine"), true));
             let status = rig.status(name);
             assert_eq!((status.state, status.tally.failures), (Running, count), "{misdeed}");
-            assert_has(&status.last_error.unwrap().message, &["publish failed: ", said]);
+            assert_has(&status.last_error.unwrap().message, &["publish failed: "]);
+            rig.until_logged(name, said);
         }
     }
-    rig.alone.log_with(&["strict", "no sensor 7"]);
+    rig.alone.log_with(&["strict", "[redacted] (it trapped"]);
 }
 
 #[test]
@@ -109,7 +110,7 @@ fn an_extension_that_keeps_failing_is_confined_by_a_pause_and_tried_again() {
     eventually("it is tried again", || pumps[1].publish("t", "fine").0 == 0);
     let status = rig.until_status("shaky", |it| it.state == Running && !it.tally.is_paused);
     assert_eq!(status.problem, None);
-    assert_has(&status.last_error.unwrap().message, &["no sensor 7"]);
+    assert_has(&status.last_error.unwrap().message, &["it trapped"]);
 }
 
 /// The loop ends only when another client's message has passed the same extension.

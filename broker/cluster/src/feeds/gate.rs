@@ -66,8 +66,8 @@ impl Judged {
 
 /// How the answer to a publication is found.
 pub(super) enum Answer {
-    /// It is the outcome at this place. The reason is that of a diverted or flagged message.
-    At(usize, Option<String>),
+    /// It is the outcome at this place. A diverted or flagged message has its own answer for success.
+    At(usize, Option<Accepted>),
     /// The gate has ended it.
     Given(Accepted),
 }
@@ -91,15 +91,17 @@ impl Answer {
                 true => Accepted::Refused(decision.reason()),
                 false => Accepted::Yes,
             }),
-            decision => Self::At(place, decision.failures.first().map(ToString::to_string)),
+            decision => {
+                Self::At(place, decision.failures.first().map(|it| Accepted::Marked(it.text())))
+            }
         }
     }
 
     pub(super) fn given(self, outcomes: &[OperationOutcome]) -> Accepted {
         match self {
             Self::Given(accepted) => accepted,
-            Self::At(place, reason) => match (outcomes.get(place).copied().map(accepted), reason) {
-                (Some(Accepted::Yes), Some(reason)) => Accepted::Marked(reason),
+            Self::At(place, marked) => match (outcomes.get(place).copied().map(accepted), marked) {
+                (Some(Accepted::Yes), Some(marked)) => marked,
                 (answer, _) => answer.unwrap_or(Accepted::Invalid),
             },
         }

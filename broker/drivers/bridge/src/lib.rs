@@ -14,6 +14,7 @@ mod status;
 use broker_config::BridgeSpec;
 use broker_core::feed::{Publication, Queued};
 use broker_core::types::Millis;
+use broker_redact::Sensitive;
 
 pub use relay::loops::{PATH, carried_hops, with_hops};
 pub use relay::topics::local_filters;
@@ -25,7 +26,7 @@ pub const DIRECT: &str = "direct";
 
 /// Makes a dead letter from a message, the failed action and the reason. To replay it, queue the
 /// message with the action as its note.
-pub type DeadLetter<'a> = &'a dyn Fn(&Queued, &str, &str) -> Vec<Publication>;
+pub type DeadLetter<'a> = &'a dyn Fn(&Queued, &str, &Sensitive) -> Vec<Publication>;
 
 /// A bridge, and what it needs from its broker.
 #[derive(Clone, Copy)]

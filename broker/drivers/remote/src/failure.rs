@@ -9,7 +9,8 @@ const TEXT_CHARS_MAX: usize = 500;
 /// The result of a call to an outside system.
 pub type Result<T, E = Failure> = std::result::Result<T, E>;
 
-/// A failure, with a text for the log.
+/// A failure, with a text for logs and statuses. A server's reply to a request with data may quote that
+/// data, so drivers put only its [redacted form](broker_redact::Sensitive) here.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Failure {
     /// It affects every user, and counts towards the circuit breaker. A client must not be able to

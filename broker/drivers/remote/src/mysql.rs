@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_config::{RemoteTls, TlsMode};
+use broker_redact::{Sensitive, known_phrase};
 use mysql_async::prelude::Queryable as _;
 use mysql_async::{ClientIdentity, Conn, Error, OptsBuilder, SslOpts};
 
@@ -56,4 +57,44 @@ async fn tls_options(tls: &RemoteTls) -> Result<Option<SslOpts>> {
             Some(options.with_disable_built_in_roots(!anchors.is_empty()).with_root_certs(roots))
         }
     })
+}
+
+/// The parts of messages that quote no value.
+const PHRASES: &[&str] = &[
+    "Duplicate entry",
+    "Incorrect {} value",
+    "Column '{}' cannot be null",
+    "Field '{}' doesn't have a default value",
+    "Data too long for column '{}'",
+    "Data truncated for column '{}'",
+    "Out of range value for column '{}'",
+    "Truncated incorrect {} value",
+    "CONSTRAINT `{}` failed",
+    "Check constraint '{}' is violated",
+    "a foreign key constraint fails",
+    "Table has no partition",
+    "Invalid JSON text",
+    "Illegal mix of collations",
+    "Division by 0",
+    "Subquery returns more than 1 row",
+    "Unknown column",
+    "Deadlock found",
+    "Lock wait timeout exceeded",
+    "execution was interrupted",
+    "command denied",
+    "doesn't exist",
+    "is full",
+    "out of range",
+    "read-only",
+];
+/// A trigger or a procedure has used `SIGNAL`.
+const SIGNALLED: u16 = 1644;
+
+/// The error or warning of a statement that ran on data.
+pub fn describe(code: u16, message: &str) -> Sensitive {
+    let meaning = match code {
+        SIGNALLED => "a trigger or procedure raised an error".to_owned(),
+        _ => known_phrase(message, PHRASES).unwrap_or_else(|| "the statement failed".to_owned()),
+    };
+    Sensitive::new(meaning, message).map(|text| format!("{text} (error {code})"))
 }

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use broker_config::{RemoteTls, TlsMode};
+use broker_redact::{Sensitive, known_phrase};
 use tokio_postgres::config::SslMode;
+use tokio_postgres::error::{DbError, ErrorPosition};
 use tokio_postgres::{Client, Config};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
@@ -68,4 +70,78 @@ impl Drop for Connection {
             }
         }));
     }
+}
+
+/// What SQLSTATEs mean, by their start. The first match counts.
+const MEANINGS: &[(&str, &str)] = &[
+    ("08", "connection exception"),
+    ("0A", "feature not supported"),
+    ("21", "more rows than expected"),
+    ("22001", "value too long"),
+    ("22003", "number out of range"),
+    ("22007", "invalid date or time"),
+    ("22008", "date or time out of range"),
+    ("22012", "division by zero"),
+    ("22021", "invalid byte sequence for the encoding"),
+    ("22P02", "invalid input syntax for the type"),
+    ("22", "invalid data"),
+    ("23502", "not-null constraint violated"),
+    ("23503", "foreign key constraint violated"),
+    ("23505", "duplicate key"),
+    ("23514", "check constraint violated"),
+    ("23", "constraint violated"),
+    ("25006", "the server is read-only"),
+    ("40P01", "deadlock detected"),
+    ("40", "transaction rolled back"),
+    ("42501", "permission denied"),
+    ("42601", "syntax error"),
+    ("42703", "a column does not exist"),
+    ("42883", "a function does not exist"),
+    ("42P01", "a table does not exist"),
+    ("42", "invalid statement"),
+    ("53100", "disk full"),
+    ("53200", "out of memory"),
+    ("53400", "configuration limit exceeded"),
+    ("53", "insufficient resources"),
+    ("54", "program limit exceeded"),
+    ("55P03", "lock not available"),
+    ("57014", "statement cancelled or timed out"),
+    ("57", "the server is shutting down"),
+    ("58", "system error"),
+    ("P0", "a function raised an exception"),
+    ("XX", "internal error"),
+];
+/// Parts of messages that say more than their SQLSTATE.
+const PHRASES: &[&str] = &[
+    "database is not accepting commands",
+    "no partition of relation",
+    "violates row-level security policy",
+    "no unique or exclusion constraint matching the ON CONFLICT specification",
+    "tuple decompression limit exceeded",
+];
+
+/// The error of a statement that ran on data. A function can put that data into any error.
+pub fn describe(error: &DbError) -> Sensitive {
+    let (code, message) = (error.code().code(), error.message());
+    // The detail is left out, since it shows whole rows.
+    let full = format!("{message} (SQLSTATE {code})");
+    // An error in a function or a parameter has a context.
+    let is_direct = error.where_().is_none();
+    let is_about_statement = matches!(error.position(), Some(ErrorPosition::Original(_)))
+        || error.routine() == Some("aclcheck_error");
+    if is_direct && is_about_statement {
+        return full.into();
+    }
+    let meaning = MEANINGS.iter().find(|(start, _)| code.starts_with(start));
+    let meaning = meaning.map_or("the statement failed", |(_, meaning)| meaning);
+    let mut text = known_phrase(message, PHRASES).unwrap_or_else(|| meaning.to_owned());
+    let names =
+        [("table", error.table()), ("column", error.column()), ("constraint", error.constraint())];
+    for (kind, name) in names {
+        text.extend(name.filter(|_| is_direct).map(|name| format!(", {kind} {name:?}")));
+    }
+    let parameter = error.where_().and_then(|it| it.strip_prefix("unnamed portal parameter $"));
+    let number = parameter.and_then(|rest| rest.split(' ').next()?.parse::<u16>().ok());
+    text.extend(number.map(|number| format!(", parameter ${number}")));
+    Sensitive::new(format!("{text} (SQLSTATE {code})"), full)
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use broker_pipeline::Request;
+use broker_redact::Sensitive;
 use broker_remote::Failure;
 
 /// One rendered action for one row of a rule.
@@ -34,7 +35,7 @@ pub enum Outcome {
     /// The target has confirmed it.
     Delivered,
     /// The target refuses this item for good, for the given reason.
-    Refused(String),
+    Refused(Sensitive),
     /// It must be written again. The target may already have it.
     Retry(Fault),
     /// The target has turned it down, and either of them may be at fault.
@@ -46,8 +47,8 @@ pub enum Outcome {
 /// An answer that may blame one item, or all of them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Doubt {
-    /// One line without secrets.
-    pub reason: String,
+    /// One line.
+    pub reason: Sensitive,
     /// Whether the target gives this answer every time, and not by chance.
     pub is_firm: bool,
     /// Whether this write has shown already that the item fails while others pass.
@@ -56,13 +57,13 @@ pub struct Doubt {
 
 impl Outcome {
     /// A refusal. The reason becomes one line of limited length.
-    pub(crate) fn refused(reason: impl Into<String>) -> Self {
-        Self::Refused(Failure::User(reason.into()).text())
+    pub(crate) fn refused(reason: impl Into<Sensitive>) -> Self {
+        Self::Refused(reason.into().map(|text| Failure::User(text.into()).text()))
     }
 
     /// A doubt, whose reason is cut in the same way.
-    pub(crate) fn doubted(reason: impl Into<String>, is_firm: bool) -> Self {
-        let reason = Failure::User(reason.into()).text();
+    pub(crate) fn doubted(reason: impl Into<Sensitive>, is_firm: bool) -> Self {
+        let reason = reason.into().map(|text| Failure::User(text.into()).text());
         Self::Doubted(Doubt { reason, is_firm, is_singled_out: false })
     }
 }
@@ -73,7 +74,7 @@ impl From<Failure> for Outcome {
     }
 }
 
-/// Why a target takes nothing at present. The text is one line without secrets.
+/// Why a target takes nothing at present. The text is one line without payloads or secrets.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
     /// The connection or the login fails, or the target is overloaded.

@@ -80,7 +80,7 @@ impl Webhook {
             let (items, calls) = (&items[run.clone()], &calls[run]);
             match self.request(items, calls, headers) {
                 Ok(request) => judge(self.send(request).await?, calls[0].is_path_fixed),
-                Err(failure) => Ok(Outcome::Refused(failure.text())),
+                Err(failure) => Ok(Outcome::refused(failure.text())),
             }
         });
         written.await

@@ -71,7 +71,7 @@ pub enum ConfigError {
         fault: ListenerError,
     },
     /// A text that has not the form that its key needs.
-    #[error("{path} is {value:?}: {advice}")]
+    #[error("{path} is {:?}: {advice}", broker_redact::url(value))]
     Malformed {
         /// Where it stands.
         path: KeyPath,

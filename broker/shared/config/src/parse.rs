@@ -122,5 +122,5 @@ fn locate(text: &str, error: &toml::de::Error) -> ParseError {
             return ParseError::UnknownKey { line, key, nearest, valid };
         }
     }
-    ParseError::Syntax { line, column, message: message.to_owned() }
+    ParseError::Syntax { line, column, message: broker_redact::parser_message(message) }
 }

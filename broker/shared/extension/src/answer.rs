@@ -1,5 +1,6 @@
 //! What a call has come to. Nothing that a guest wrote goes on unchecked.
 
+use broker_redact::Sensitive;
 use mqtt_protocol::codec::packet::Publish;
 use mqtt_protocol::codec::{PacketType, ReasonCode, decode};
 use mqtt_protocol::topic::{TopicFilter, TopicName};
@@ -21,7 +22,7 @@ pub enum Answer {
     /// It goes on, as the event now says.
     Pass,
     /// It is refused with this code, which suits the hook's packet, and for this reason.
-    Refuse(ReasonCode, String),
+    Refuse(ReasonCode, Sensitive),
     /// The message ends here without an error.
     Discard,
     /// The login or the right is granted.
@@ -43,7 +44,7 @@ pub enum Deed {
 pub type Publication = Box<Event>;
 
 /// Reads what a hook has returned and written.
-pub(crate) fn read(setup: &Setup, event: &mut Event, returned: i32) -> Result<Answer, String> {
+pub(crate) fn read(setup: &Setup, event: &mut Event, returned: i32) -> Result<Answer, Sensitive> {
     let hook = event.hook();
     let is_login = matches!(hook, Hook::Authenticate | Hook::Authorise);
     let answer = match Verdict::numbered(returned.into()) {
@@ -63,19 +64,23 @@ pub(crate) fn read(setup: &Setup, event: &mut Event, returned: i32) -> Result<An
         Some(Verdict::Fail) => {
             return Err(reason(event).unwrap_or_else(|| "it gave no reason".into()));
         }
-        Some(verdict) => return Err(format!("it returned {verdict}, which has no meaning here")),
-        None => return Err(format!("it returned {returned}, which is no verdict")),
+        Some(verdict) => {
+            return Err(format!("it returned {verdict}, which has no meaning here").into());
+        }
+        None => return Err(format!("it returned {returned}, which is no verdict").into()),
     };
     Ok(answer)
 }
 
 /// The reason that the running call has written.
-pub(crate) fn reason(event: &Event) -> Option<String> {
+pub(crate) fn reason(event: &Event) -> Option<Sensitive> {
     let written = event.get(Field::Reason).filter(|it| Some(*it) != event.earlier(Field::Reason));
-    Some(one_line(written?, REASON_BYTES_MAX)).filter(|reason| !reason.is_empty())
+    Some(one_line(written?, REASON_BYTES_MAX))
+        .filter(|reason| !reason.is_empty())
+        .map(Sensitive::opaque)
 }
 
-fn refusal(event: &Event) -> Result<Answer, String> {
+fn refusal(event: &Event) -> Result<Answer, Sensitive> {
     let (packet, usual) = match event.hook() {
         Hook::Authenticate => (PacketType::ConnAck, ReasonCode::BadUserNameOrPassword),
         Hook::Connect => (PacketType::ConnAck, ReasonCode::NotAuthorized),
@@ -97,21 +102,24 @@ fn refusal(event: &Event) -> Result<Answer, String> {
     Ok(Answer::Refuse(code, reason(event).unwrap_or_else(|| "refused".into())))
 }
 
-fn check_changes(setup: &Setup, event: &mut Event) -> Result<(), String> {
+fn check_changes(setup: &Setup, event: &mut Event) -> Result<(), Sensitive> {
     let topic = event.get(Field::Topic).unwrap_or_default();
     match event.hook() {
         Hook::Publish | Hook::Deliver => {
             check_message(setup, event)?;
             let (topic, allowed) = (utf8(topic, Field::Topic)?, &setup.spec.allow.publish);
             if !setup.sees(topic) && !any_matches(allowed, topic) {
-                let topic = shown(topic);
-                return Err(format!("it moves the message to {topic}: add that to allow.publish"));
+                let advice = "add that to allow.publish";
+                return Err(
+                    shown(topic).map(|to| format!("it moves the message to {to}: {advice}"))
+                );
             }
         }
         Hook::Subscribe | Hook::Unsubscribe => {
             let filter = utf8(topic, Field::Topic)?;
-            TopicFilter::parse(filter, setup.limits.topic_levels_max)
-                .map_err(|why| format!("its topic filter {} is invalid: {why}", shown(filter)))?;
+            TopicFilter::parse(filter, setup.limits.topic_levels_max).map_err(|why| {
+                shown(filter).map(|it| format!("its topic filter {it} is invalid: {why}"))
+            })?;
             if event.hook() == Hook::Subscribe && event.qos().is_none() {
                 return Err("its QoS must be 0, 1 or 2".into());
             }
@@ -123,11 +131,13 @@ fn check_changes(setup: &Setup, event: &mut Event) -> Result<(), String> {
 }
 
 /// A message must be one that a client could have sent.
-pub(crate) fn check_message(setup: &Setup, event: &Event) -> Result<(), String> {
+pub(crate) fn check_message(setup: &Setup, event: &Event) -> Result<(), Sensitive> {
     event.with_message(|publish| {
-        TopicName::parse(publish.topic, setup.limits.topic_levels_max)
-            .map_err(|why| format!("its topic {} is invalid: {why}", shown(publish.topic)))?;
-        let invalid = |why: &dyn std::fmt::Display| format!("its message is invalid: {why}");
+        TopicName::parse(publish.topic, setup.limits.topic_levels_max).map_err(|why| {
+            shown(publish.topic).map(|it| format!("its topic {it} is invalid: {why}"))
+        })?;
+        let invalid =
+            |why: &dyn std::fmt::Display| Sensitive::from(format!("its message is invalid: {why}"));
         let mut frame = Vec::with_capacity(publish.topic.len() + publish.payload.len() + 64);
         let packet_id = PacketId::new(1).filter(|_| publish.qos != QoS::AtMostOnce);
         let publish = Publish { packet_id, ..*publish };
@@ -148,6 +158,7 @@ fn check_login(event: &Event) -> Result<(), String> {
     items(event.get(Field::Groups).unwrap_or_default(), Field::Groups).map(drop)
 }
 
-pub(crate) fn shown(topic: &str) -> String {
-    format!("{:?}", &topic[..topic.floor_char_boundary(200)])
+/// A guest may have made the topic of a payload.
+pub(crate) fn shown(topic: &str) -> Sensitive {
+    Sensitive::opaque(format!("{:?}", &topic[..topic.floor_char_boundary(200)]))
 }

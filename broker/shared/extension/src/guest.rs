@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use broker_config::ExtensionLimits;
+use broker_redact::Sensitive;
 
 use crate::abi::{Hook, Hooks};
 use crate::answer::{self, Answer, Deed};
@@ -81,7 +82,7 @@ pub enum Step {
 #[derive(Debug)]
 pub struct Ending {
     /// Its answer, or the sentence that says how it has failed.
-    pub answer: Result<Answer, String>,
+    pub answer: Result<Answer, Sensitive>,
     /// What the broker is to do for it. A call that has failed has nothing. Whoever does it then
     /// [keeps](Event::keep) the call's changes or [takes them back](Event::undo).
     pub deeds: Vec<Deed>,
@@ -195,10 +196,11 @@ impl Guest {
                         String::from_utf8_lossy(value.as_ref()).as_bytes(),
                     );
                 }
+                host.has_read_data |= !body.is_empty();
                 host.give(Ok(Some(body)));
                 status.as_u16().into()
             }
-            Err(why) => host.give(Err(why)) as i32,
+            Err(why) => host.give(Err(why.into())) as i32,
         };
         self.next = Some(Entry::Return(returned));
     }
@@ -256,7 +258,10 @@ impl Guest {
         let host = self.instance.host();
         let deeds = std::mem::take(&mut host.deeds);
         match answer::read(&host.setup, event, verdict) {
-            Ok(answer) => {
+            Ok(mut answer) => {
+                if let Answer::Refuse(_, reason) = &mut answer {
+                    *reason = host.classify(std::mem::take(reason));
+                }
                 if deeds.is_empty() {
                     event.keep();
                 }
@@ -274,17 +279,19 @@ impl Guest {
         // A runtime leaves a line free between its message and its stack.
         let end = complaint.windows(2).position(|pair| pair == b"\n\n").unwrap_or(complaint.len());
         let printed = Some(one_line(&complaint[..end], 256)).filter(|text| !text.is_empty());
-        match answer::reason(event).or(printed) {
-            Some(said) => self.failed(event, &format!("{said} ({why})")),
-            None => self.failed(event, why),
+        match answer::reason(event).or(printed.map(Sensitive::opaque)) {
+            Some(said) => self.failed(event, &said.map(|said| format!("{said} ({why})"))),
+            None => self.failed(event, &why.into()),
         }
     }
 
     #[cold]
-    fn failed(&mut self, event: &mut Event, why: &str) -> Step {
+    fn failed(&mut self, event: &mut Event, why: &Sensitive) -> Step {
         event.undo();
         self.is_broken |= event.hook() == Hook::Start;
-        let why = format!("{} failed: {}", event.hook(), one_line(why.as_bytes(), 600));
+        let why =
+            why.map(|why| format!("{} failed: {}", event.hook(), one_line(why.as_bytes(), 600)));
+        let why = self.instance.host().classify(why);
         Step::Ended(Ending { answer: Err(why), deeds: Vec::new() })
     }
 }

@@ -2,9 +2,12 @@
 
 use std::sync::Arc;
 
+use broker_redact::{REDACTED, Sensitive};
+
 use crate::abi::{ARGUMENTS_MAX, ERROR, Field, Hook, Import, NONE, Number};
 use crate::answer::Deed;
 use crate::event::Event;
+use crate::journal::LINE_BYTES_MAX;
 use crate::setup::Setup;
 use crate::web::Request;
 
@@ -12,6 +15,9 @@ use crate::web::Request;
 const COPY_FUEL: u64 = 20;
 /// The fuel of a service, beside its bytes. It may take a lock and allocate.
 const SERVICE_FUEL: u64 = 1_000;
+
+/// Shorter settings are not redacted: they occur in any text.
+const SETTING_BYTES_MIN: usize = 6;
 
 /// Why an import does not return.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,6 +45,8 @@ pub struct Host {
     pub(crate) line: Vec<u8>,
     /// The fuel that imports have used, until the interpreter takes it.
     pub(crate) fuel: u64,
+    /// Whether the instance has ever got a payload or a secret. Its memory outlives a call.
+    pub(crate) has_read_data: bool,
 }
 
 /// The arguments of an import. An i32 is sign-extended.
@@ -108,6 +116,15 @@ fn field(number: i64) -> Result<Field, Halt> {
         .ok_or_else(|| Halt::Fault(format!("it named the unknown field {number}")))
 }
 
+/// Whether viewers may know the field. For the result of a service, that service decides.
+const fn is_public(field: Field) -> bool {
+    use Field::{Address, Broker, ClientId, Groups, Listener, Method, Result, Topic, Username};
+    matches!(
+        field,
+        Topic | ClientId | Username | Address | Listener | Method | Groups | Broker | Result
+    )
+}
+
 fn number(number: i64) -> Result<Number, Halt> {
     Number::numbered(number)
         .ok_or_else(|| Halt::Fault(format!("it named the unknown number {number}")))
@@ -128,6 +145,7 @@ impl Host {
             complaint: Vec::new(),
             line: Vec::new(),
             fuel: 0,
+            has_read_data: false,
         }
     }
 
@@ -183,7 +201,13 @@ impl Host {
 
     /// Copies as much of a field as fits, and gives its whole length.
     #[inline]
-    fn read(&self, field: Field, to: i64, room: i64, memory: &mut Memory<'_>) -> Result<i64, Halt> {
+    fn read(
+        &mut self,
+        field: Field,
+        to: i64,
+        room: i64,
+        memory: &mut Memory<'_>,
+    ) -> Result<i64, Halt> {
         let address;
         let value = match field {
             Field::Result => Some(&self.result[..]),
@@ -196,6 +220,7 @@ impl Host {
             _ => self.event.get(field),
         };
         let Some(value) = value else { return Ok(NONE) };
+        self.has_read_data |= !is_public(field) && !value.is_empty();
         memory.put(to, &value[..value.len().min(room as u32 as usize)])?;
         Ok(value.len() as i64)
     }
@@ -236,17 +261,29 @@ impl Host {
         Ok(())
     }
 
+    /// Lifts the redaction of a guest's text if the guest has no data that it could quote.
+    pub(crate) fn classify(&self, text: Sensitive) -> Sensitive {
+        if self.has_read_data || !text.is_redacted() {
+            return text;
+        }
+        let settings = self.setup.spec.settings.values();
+        let quoted =
+            settings.filter(|it| it.len() >= SETTING_BYTES_MIN && text.reveal().contains(*it));
+        let redacted = quoted.fold(text.reveal().to_owned(), |text, it| text.replace(it, REDACTED));
+        Sensitive::new(crate::one_line(redacted.as_bytes(), LINE_BYTES_MAX), text.reveal())
+    }
+
     /// What a service returns: the length of its result, or that there is none, or that it has failed.
-    pub(crate) fn give(&mut self, result: Result<Option<Vec<u8>>, String>) -> i64 {
+    pub(crate) fn give(&mut self, result: Result<Option<Vec<u8>>, Sensitive>) -> i64 {
         let returned = match &result {
             Ok(value) => value.as_ref().map_or(NONE, |value| value.len() as i64),
             Err(why) => {
                 // The guest may ignore the error, and its author would never learn of it.
-                self.setup.hint(why);
+                self.setup.hint(self.classify(why.clone()));
                 ERROR
             }
         };
-        self.result = result.map_or_else(String::into_bytes, Option::unwrap_or_default);
+        self.result = result.map_or_else(|why| why.reveal().into(), Option::unwrap_or_default);
         self.fuel += self.result.len() as u64 / 8;
         returned
     }

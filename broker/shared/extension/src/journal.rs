@@ -6,6 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use broker_admin_api::{ExtensionLevel, ExtensionLine, ExtensionTally, IntegrationError};
+use broker_redact::Sensitive;
 
 use crate::abi::Hook;
 use crate::breaker::{Breaker, cause};
@@ -120,13 +121,13 @@ impl Journal {
         notes.breakers[hook].fail(now_ms, cause(event).as_deref())
     }
 
-    /// Keeps a line and gives it back; `None` if it is only counted.
+    /// Keeps a line and gives its redacted form; `None` if it is only counted.
     pub(crate) fn log(
         &self,
         now_ms: u64,
         broker: &str,
         level: ExtensionLevel,
-        text: &[u8],
+        text: &Sensitive,
     ) -> Option<ExtensionLine> {
         let mut notes = lock(&self.notes);
         if now_ms >= notes.window.0 {
@@ -135,17 +136,18 @@ impl Journal {
         notes.window.1 = notes.window.1.saturating_add(1);
         notes.dropped += u64::from(notes.window.1 > WINDOW_LINES_MAX);
         let (level, text) = match notes.window.1.saturating_sub(WINDOW_LINES_MAX) {
-            0 => (level, one_line(text, LINE_BYTES_MAX)),
+            0 => (level, text.map(|text| one_line(text.as_bytes(), LINE_BYTES_MAX))),
             1 => (
                 ExtensionLevel::Warning,
-                format!("more than {WINDOW_LINES_MAX} lines in 10 s: the others are only counted"),
+                format!("more than {WINDOW_LINES_MAX} lines in 10 s: the others are only counted")
+                    .into(),
             ),
             _ => return None,
         };
-        let line =
-            ExtensionLine { at_ms: now_ms.cast_signed(), broker: broker.into(), level, text };
+        let (at_ms, broker) = (now_ms.cast_signed(), broker.into());
+        let line = ExtensionLine { at_ms, broker, level, text: text.to_string() };
         notes.lines.truncate(ExtensionTally::LINES_MAX - 1);
-        notes.lines.push_front(line.clone());
+        notes.lines.push_front(ExtensionLine { text: text.reveal().into(), ..line.clone() });
         Some(line)
     }
 

@@ -73,7 +73,10 @@ pub fn rehearse(
         match guest.advance(&mut start, u64::MAX) {
             Step::Needs(_) => {}
             Step::Ended(ending) if spec.allow.retained.is_empty() => {
-                return ending.answer.map(drop);
+                return ending.answer.map(drop).map_err(|why| match why.is_redacted() {
+                    true => format!("{why}; the command `extension test` shows the full text"),
+                    false => why.to_string(),
+                });
             }
             Step::Requests(_) | Step::Ended(_) => return Ok(()),
         }

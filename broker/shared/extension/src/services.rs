@@ -1,12 +1,14 @@
 //! The services of the ABI. Each begins with a look at its grant.
 
 use broker_admin_api::ExtensionLevel;
+use broker_redact::Sensitive;
 
 use crate::abi::{Field, Hook, Import, Number};
 use crate::answer::{Deed, check_message, shown};
 use crate::event::{Event, utf8};
 use crate::host::{Arguments, Halt, Host, Memory};
-use crate::journal::lock;
+use crate::journal::{LINE_BYTES_MAX, lock};
+use crate::one_line;
 use crate::setup::any_matches;
 use crate::store::end_after;
 use crate::web::Request;
@@ -21,7 +23,7 @@ const DEED_BYTES_MAX: usize = 1 << 20;
 const HOPS_MAX: u8 = 3;
 
 /// A service's result, or that it found nothing, or why it failed.
-type Served = Result<Option<Vec<u8>>, String>;
+type Served = Result<Option<Vec<u8>>, Sensitive>;
 
 const DONE: Served = Ok(Some(Vec::new()));
 
@@ -66,7 +68,7 @@ impl Host {
                         self.request = Some(request);
                         return Err(Halt::Waits);
                     }
-                    Err(why) => Err(why),
+                    Err(why) => Err(Sensitive::opaque(why)),
                 }
             }
             Import::Random => match self.setup.outside.random(memory.get_mut(first, second)?) {
@@ -75,6 +77,15 @@ impl Host {
             },
             _ => return self.wasi(import, arguments, memory),
         };
+        let gives_data = matches!(
+            import,
+            Import::Secret
+                | Import::Attribute
+                | Import::StoreGet
+                | Import::StoreAdd
+                | Import::Retained
+        );
+        self.has_read_data |= gives_data && matches!(served, Ok(Some(_)));
         Ok(self.give(served))
     }
 
@@ -86,13 +97,14 @@ impl Host {
             2 => ExtensionLevel::Warning,
             _ => ExtensionLevel::Error,
         };
-        self.setup.log(level, text);
+        self.setup.log(level, &self.classify(Sensitive::opaque(one_line(text, LINE_BYTES_MAX))));
         DONE
     }
 
     fn measure(&self, name: &[u8], change: impl Fn(i64) -> i64) -> Served {
         need(self.setup.spec.allow.metrics, "keep metrics", "metrics")?;
-        self.setup.journal.measure(name, change).and(DONE)
+        self.setup.journal.measure(name, change)?;
+        DONE
     }
 
     /// Reads an attribute, or writes it. An empty value removes it.
@@ -139,7 +151,8 @@ impl Host {
     fn store(&self, key: &[u8], value: &[u8], seconds: u32) -> Served {
         let (bytes_max, now) = self.room()?;
         let entry = (value, end_after(now, seconds));
-        self.setup.journal.store().set(now, key, entry, bytes_max).and(DONE)
+        self.setup.journal.store().set(now, key, entry, bytes_max)?;
+        DONE
     }
 
     /// Adds to a number of eight bytes. Only a new one gets the lifetime, so it can count in windows.
@@ -148,16 +161,16 @@ impl Host {
         let (value, end) = store.get(now, key).unwrap_or((&[0; 8], end_after(now, seconds)));
         let value = value.try_into().map_err(|_| "the key's value is no number of eight bytes")?;
         let sum = i64::from_le_bytes(value).saturating_add(amount).to_le_bytes();
-        store.set(now, key, (&sum, end), bytes_max).map(|()| Some(sum.to_vec()))
+        store.set(now, key, (&sum, end), bytes_max)?;
+        Ok(Some(sum.to_vec()))
     }
 
     fn retained(&self, topic: &[u8]) -> Served {
         let topic = utf8(topic, Field::Topic)?;
         if !any_matches(&self.setup.spec.allow.retained, topic) {
-            return Err(format!(
-                "the extension may not read {}: add it to allow.retained",
-                shown(topic)
-            ));
+            return Err(shown(topic).map(|topic| {
+                format!("the extension may not read {topic}: add it to allow.retained")
+            }));
         }
         Ok(self.setup.outside.retained(topic))
     }
@@ -166,10 +179,9 @@ impl Host {
         let [topic, payload, properties, content_type, correlation_data] = parts;
         let name = utf8(topic, Field::Topic)?;
         if !any_matches(&self.setup.spec.allow.publish, name) {
-            let name = shown(name);
-            return Err(format!(
-                "the extension may not publish to {name}: add it to allow.publish"
-            ));
+            return Err(shown(name).map(|name| {
+                format!("the extension may not publish to {name}: add it to allow.publish")
+            }));
         }
         self.may_act()?;
         if self.event.hook() == Hook::Deliver {
@@ -179,7 +191,8 @@ impl Host {
             return Err(format!(
                 "it can't publish because of a message that an extension made, or that has passed \
                  {HOPS_MAX} rules, bridges and extensions: they would feed each other"
-            ));
+            )
+            .into());
         }
         let mut message = Event::new(Hook::Publish);
         message.set(Field::Topic, Some(topic));

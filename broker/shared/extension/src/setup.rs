@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use broker_admin_api::{ExtensionLevel, ExtensionLine};
 use broker_config::ExtensionSpec;
+use broker_redact::{REDACTED, Sensitive};
 use mqtt_protocol::codec::DecodeLimits;
 use mqtt_protocol::topic::matches;
 
@@ -28,7 +29,7 @@ pub trait Outside: Send + Sync {
     /// The payload of a topic's retained message.
     fn retained(&self, topic: &str) -> Option<Vec<u8>>;
 
-    /// Shows a line that the extension's journal has taken.
+    /// Shows a line that the extension's journal has taken, in its redacted form.
     fn log(&self, extension: &str, line: &ExtensionLine);
 }
 
@@ -71,27 +72,31 @@ impl Setup {
     }
 
     /// Writes a line to the extension's log, unless too many come.
-    pub fn log(&self, level: ExtensionLevel, text: &[u8]) {
-        if let Some(line) = self.journal.log(self.now_ms(), self.outside.broker(), level, text) {
+    pub fn log(&self, level: ExtensionLevel, text: &Sensitive) {
+        if let Some(line) = self.journal.log(self.now_ms(), self.outside.broker(), level, text)
+            && line.text != REDACTED
+        {
             self.outside.log(&self.spec.name, &line);
         }
     }
 
     /// Tells the extension's author of a mistake, once a minute at most.
-    pub fn hint(&self, text: &str) {
-        if self.journal.is_new_hint(self.now_ms(), text) {
-            self.log(ExtensionLevel::Warning, text.as_bytes());
+    pub fn hint(&self, text: impl Into<Sensitive>) {
+        let text = text.into();
+        if self.journal.is_new_hint(self.now_ms(), text.reveal()) {
+            self.log(ExtensionLevel::Warning, &text);
         }
     }
 
     /// Notes that the event's call has failed.
-    pub fn fail(&self, event: &Event, why: &str) {
-        let pause = self.journal.fail(self.now_ms(), event, why);
-        self.log(ExtensionLevel::Error, why.as_bytes());
+    pub fn fail(&self, event: &Event, why: &Sensitive) {
+        let more = if why.is_redacted() { "; the extension's log has the full text" } else { "" };
+        let pause = self.journal.fail(self.now_ms(), event, &format!("{why}{more}"));
+        self.log(ExtensionLevel::Error, why);
         if let Some(pause) = pause {
             let (hook, seconds) = (event.hook(), pause.as_secs());
             let text = format!("its hook {hook} keeps failing, and is paused for {seconds} s");
-            self.log(ExtensionLevel::Warning, text.as_bytes());
+            self.log(ExtensionLevel::Warning, &text.into());
         }
     }
 }

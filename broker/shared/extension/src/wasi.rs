@@ -60,7 +60,8 @@ impl Host {
             Import::Exit => return Err(Halt::Fault(format!("it exited with code {first}"))),
             Import::Abort => {
                 let (text, file) = (utf16(memory, first), utf16(memory, second));
-                return Err(Halt::Fault(format!("it aborted at {file}:{third}: {text}")));
+                self.complaint = format!("it aborted at {file}:{third}: {text}").into();
+                return Err(Halt::Fault("it called abort".into()));
             }
             _ => return Ok(BAD_FILE),
         }
@@ -80,7 +81,7 @@ impl Host {
                 self.fuel += LINE_FUEL;
                 // The number of the file is that of the level: info, or warning.
                 if let Err(why) = self.log(file, &self.line) {
-                    self.setup.hint(&why);
+                    self.setup.hint(why);
                 }
                 self.line.clear();
             }

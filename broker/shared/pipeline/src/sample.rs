@@ -115,7 +115,7 @@ impl Rule {
         let fields = event.map(|event| event_fields(event, sample)).transpose()?;
         let payload = fields.as_deref().unwrap_or(sample.payload);
         Ok(match self.trial(&Message { topic, payload, ..*sample }, context) {
-            Err(error) => Err(format!("{DEAD_LETTER}: {error}")),
+            Err(error) => Err(format!("{DEAD_LETTER}: {}", error.message().reveal())),
             Ok(rows) if rows.is_empty() => Err("WHERE or FOREACH selects nothing".to_owned()),
             Ok(rows) => Ok(rows),
         })

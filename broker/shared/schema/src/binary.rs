@@ -23,13 +23,15 @@ pub(crate) fn wrong_type(value: &Value, wanted: &str) -> Misfit {
 /// Puts the name of a field before the way to a fault.
 #[cold]
 pub(crate) fn in_field(name: &str, mut misfit: Misfit) -> Misfit {
-    let dot = if misfit.field.is_empty() || misfit.field.starts_with('[') { "" } else { "." };
-    let mut path = format!("{name}{dot}{}", misfit.field);
-    if path.len() > PATH_BYTES_MAX {
-        path.truncate(path.floor_char_boundary(PATH_BYTES_MAX - 3));
-        path.push_str("...");
-    }
-    misfit.field = path;
+    misfit.field = misfit.field.map(|field| {
+        let dot = if field.is_empty() || field.starts_with('[') { "" } else { "." };
+        let mut path = format!("{name}{dot}{field}");
+        if path.len() > PATH_BYTES_MAX {
+            path.truncate(path.floor_char_boundary(PATH_BYTES_MAX - 3));
+            path.push_str("...");
+        }
+        path
+    });
     misfit
 }
 

@@ -4,9 +4,9 @@
 //! nothing else is needed. [`Examination::conclude`] transforms, diverts or flags the others.
 
 use std::cmp::Reverse;
-use std::fmt;
 
 use broker_config::{Behaviour, FailureAction};
+use broker_redact::Sensitive;
 use broker_sql::sparkplug::CERTIFICATES;
 use broker_sql::{Context, EvalError, Message, Meter};
 use smallvec::SmallVec;
@@ -180,12 +180,12 @@ impl Examination<'_> {
                     self.kept_at.push(topic);
                 }
             }
-            Err(misfit) => self.fail(position, topic, misfit),
+            Err(misfit) => self.fail(position, topic, misfit.reason()),
         }
     }
 
     #[cold]
-    fn fail(&mut self, position: usize, topic: &str, reason: impl fmt::Display) {
+    fn fail(&mut self, position: usize, topic: &str, reason: impl Into<Sensitive>) {
         let schema = &*self.schemas.all()[position];
         // Hosts get a birth that is only flagged, so it replaces the one before it too.
         self.kept_at.extend(schema.active().find_map(|it| it.format.kept_at(topic)));
@@ -232,11 +232,11 @@ impl Examination<'_> {
             return made.map_or(Verdict::Pass, |made| Verdict::Changed(made.into()));
         };
         match failure.action {
-            FailureAction::Disconnect => Verdict::Disconnect(failure.to_string()),
-            FailureAction::Refuse => Verdict::Refuse(failure.to_string()),
+            FailureAction::Disconnect => Verdict::Disconnect(failure.reveal()),
+            FailureAction::Refuse => Verdict::Refuse(failure.reveal()),
             FailureAction::Divert | FailureAction::Flag => {
                 let mut made = made.unwrap_or_else(|| Made::of(message));
-                made.mark(FAILURE_PROPERTY, &failure.to_string());
+                made.mark(FAILURE_PROPERTY, &failure.reveal());
                 if failure.action == FailureAction::Divert {
                     made.mark(ORIGINAL_TOPIC_PROPERTY, message.topic);
                 }
@@ -254,7 +254,7 @@ impl Examination<'_> {
                 Ok(Some(next)) => (made, is_changed) = (next, true),
                 Err(error) => {
                     let schema = &self.schemas.all()[passed.schema];
-                    let reason = format!("the transformation failed: {error}");
+                    let reason = error.message().at("the transformation failed");
                     self.passed.retain(|other| *other != passed);
                     self.failures.push(Failure::new(passed.schema, schema, reason));
                     if !self.is_on_its_way() {
@@ -284,7 +284,7 @@ impl Examination<'_> {
         {
             // An earlier transformation may have made JSON of the payload.
             Some(Err(_)) if made.payload != original.payload && !meter.has_refused() => Ok(None),
-            decoded => decoded.transpose().map_err(|misfit| EvalError::new(misfit.to_string())),
+            decoded => decoded.transpose().map_err(|misfit| EvalError::new(misfit.reason())),
         };
         let context = Context { rule: schema.name(), schemas: Some(self.schemas), ..*context };
         let change =
@@ -298,7 +298,8 @@ impl Examination<'_> {
         let Some(topic) = diversion.and_then(|diversion| diversion.topic(message)) else {
             for failure in self.failures.iter_mut().filter(|failure| failure.schema == position) {
                 failure.action = FailureAction::Refuse;
-                failure.reason.push_str(", and the topic to divert it to is not valid");
+                let more = "and the topic to divert it to is not valid";
+                failure.reason = failure.reason.map(|reason| format!("{reason}, {more}"));
             }
             return None;
         };

@@ -35,7 +35,7 @@ impl Schemas {
     /// Reads a payload by the first schema of its topic that it fits, in any version.
     ///
     /// # Errors
-    /// Why none reads it.
+    /// Why none reads it. That may name keys of the payload.
     pub fn decode(&self, topic: &str, payload: &[u8]) -> Result<Read, String> {
         let (meter, mut first_reason) = (Meter::for_rule(payload.len(), 1), None);
         for schema in self.covering(topic).into_iter().map(|position| &self.all()[position]) {
@@ -48,8 +48,9 @@ impl Schemas {
                 }
                 Ok(None) => {}
                 Err(misfit) => {
-                    first_reason
-                        .get_or_insert_with(|| format!("schema {}: {misfit}", schema.name()));
+                    first_reason.get_or_insert_with(|| {
+                        format!("schema {}: {}", schema.name(), misfit.reason().reveal())
+                    });
                 }
             }
         }
@@ -85,6 +86,7 @@ impl Schemas {
         if schema.problem().is_some() {
             return Err(error(" can't be compiled on this broker"));
         }
+        let unfit = |misfit: Misfit| EvalError::new(misfit.reason().at(error("")));
         let is_declared = std::cell::Cell::new(false);
         let attempt = |version: &Version| {
             let is_protobuf = schema.spec().versions[version.index].protobuf.is_some();
@@ -103,8 +105,8 @@ impl Schemas {
             Ok(Some((_, result))) => Ok(Ok(result)),
             Ok(None) => Err(error(" has no version")),
             Err(_) if !is_declared.get() => Err(error(" declares no message of that name")),
-            Err(misfit) if coding.meter.has_refused() => Err(error(&format!(": {misfit}"))),
-            Err(misfit) => Ok(Err(error(&format!(": {misfit}")))),
+            Err(misfit) if coding.meter.has_refused() => Err(unfit(misfit)),
+            Err(misfit) => Ok(Err(unfit(misfit))),
         }
     }
 }

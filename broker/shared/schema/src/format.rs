@@ -3,6 +3,7 @@
 use std::any::Any;
 use std::fmt;
 
+use broker_redact::Sensitive;
 use broker_sql::{EvalError, Meter, Value};
 
 /// One compiled definition. All its work on a payload goes through the meter.
@@ -50,21 +51,32 @@ pub(crate) enum Reads {
     No(String),
 }
 
+/// Stands for a key that the schema doesn't declare. Such a key may be data, like an email address.
+pub(crate) const UNDECLARED: &str = "*";
+
 /// The fault of a required field that a payload lacks.
 pub(crate) const MISSING: &str = "is missing";
 
-/// Why a payload doesn't fit. It quotes no value, so viewers and logs may have it.
+/// Why a payload doesn't fit. It quotes no value, and displays only the keys that the schema declares.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Misfit {
     /// The field, such as `readings[2].temperature`; empty for the whole payload.
-    pub field: String,
+    pub field: Sensitive,
     /// Its fault, as the rest of a sentence, such as `is above the maximum of 200`.
     pub fault: String,
 }
 
 impl Misfit {
-    pub(crate) fn new(field: impl Into<String>, fault: impl Into<String>) -> Self {
+    pub(crate) fn new(field: impl Into<Sensitive>, fault: impl Into<String>) -> Self {
         Self { field: field.into(), fault: fault.into() }
+    }
+
+    /// The field and its fault.
+    pub fn reason(&self) -> Sensitive {
+        self.field.map(|field| match field {
+            "" => format!("the payload {}", self.fault),
+            field => format!("{field} {}", self.fault),
+        })
     }
 
     /// How far the check came: to no field, to one that the payload lacks, or to one that it has.
@@ -81,10 +93,7 @@ impl From<EvalError> for Misfit {
 
 impl fmt::Display for Misfit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.field.as_str() {
-            "" => write!(f, "the payload {}", self.fault),
-            field => write!(f, "{field} {}", self.fault),
-        }
+        self.reason().fmt(f)
     }
 }
 

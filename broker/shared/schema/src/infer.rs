@@ -40,7 +40,9 @@ pub fn infer<T: AsRef<str>, P: AsRef<[u8]>>(
         all += 1;
         if topic.as_ref().starts_with("spBv1.0/") {
             sparkplug += 1;
-        } else if let Ok((tree, _)) = payload::parse(bytes, &Meter::for_rule(bytes.len(), 1)) {
+        } else if let Ok((tree, _)) =
+            payload::parse(bytes, &Meter::for_rule(bytes.len(), 1), &Default::default())
+        {
             learner.learn(&mut shape, &tree, 0);
         }
     }

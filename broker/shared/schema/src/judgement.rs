@@ -1,9 +1,8 @@
 //! What the schemas of a topic say about one message.
 
-use std::fmt;
-
 use broker_admin_api::SchemaOutcome;
 use broker_config::FailureAction;
+use broker_redact::Sensitive;
 use broker_sql::is_mqtt_string;
 
 use crate::{Made, Schema};
@@ -50,7 +49,7 @@ pub struct Passed {
     pub version: Option<u32>,
 }
 
-/// A schema that a message or a connection has failed. It displays as `schema NAME: REASON`.
+/// A schema that a message or a connection has failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     /// Its position in [`crate::Schemas::all`].
@@ -58,7 +57,7 @@ pub struct Failure {
     /// Its name.
     pub name: String,
     /// The field and its fault. It is short and printable, and quotes no value.
-    pub reason: String,
+    pub reason: Sensitive,
     /// What became of the message.
     pub outcome: SchemaOutcome,
     /// What this schema asks for.
@@ -67,17 +66,15 @@ pub struct Failure {
 
 impl Failure {
     #[cold]
-    pub(crate) fn new(position: usize, schema: &Schema, reason: impl fmt::Display) -> Self {
-        let (name, reason, action) =
-            (schema.name().to_owned(), reason.to_string(), schema.action());
-        let reason = printable(&reason[..reason.floor_char_boundary(REASON_BYTES_MAX)]);
+    pub(crate) fn new(position: usize, schema: &Schema, reason: impl Into<Sensitive>) -> Self {
+        let (name, reason, action) = (schema.name().to_owned(), reason.into(), schema.action());
+        let reason = reason.map(|it| printable(&it[..it.floor_char_boundary(REASON_BYTES_MAX)]));
         Self { schema: position, name, reason, outcome: outcome_of(action), action }
     }
-}
 
-impl fmt::Display for Failure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "schema {}: {}", printable(&self.name), self.reason)
+    /// `schema NAME: REASON` in full, for the message's publisher and receivers.
+    pub fn reveal(&self) -> String {
+        format!("schema {}: {}", printable(&self.name), self.reason.reveal())
     }
 }
 

@@ -1,5 +1,7 @@
 //! What goes wrong when a rule is checked, and when it runs.
 
+use broker_redact::Sensitive;
+
 /// A mistake in a statement or a template.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}, column {column}: {message}")]
@@ -24,29 +26,40 @@ impl SyntaxError {
     }
 }
 
-/// Why a rule can't process one message. It never quotes the message, so it may be logged.
+/// Why a rule can't process one message. It displays without any part of the message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct EvalError {
-    message: String,
+    message: Sensitive,
     /// Whether the meter has refused the work. Such an error is never ignored.
     pub(crate) is_of_meter: bool,
 }
 
 impl EvalError {
     /// An error that says `message`.
-    pub fn new(message: impl Into<String>) -> Self {
+    pub fn new(message: impl Into<Sensitive>) -> Self {
         Self { message: message.into(), is_of_meter: false }
     }
 
-    pub(crate) const fn of_meter(message: String) -> Self {
-        Self { message, is_of_meter: true }
+    /// What it says. The full form may name a key of the payload.
+    pub const fn message(&self) -> &Sensitive {
+        &self.message
+    }
+
+    pub(crate) fn of_meter(message: String) -> Self {
+        Self { message: message.into(), is_of_meter: true }
+    }
+}
+
+impl From<EvalError> for Sensitive {
+    fn from(error: EvalError) -> Self {
+        error.message
     }
 }
 
 pub(crate) type Result<T, E = EvalError> = std::result::Result<T, E>;
 
-pub(crate) fn fail<T>(message: impl Into<String>) -> Result<T> {
+pub(crate) fn fail<T>(message: impl Into<Sensitive>) -> Result<T> {
     Err(EvalError::new(message))
 }
 

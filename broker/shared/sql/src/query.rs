@@ -210,7 +210,7 @@ impl Each {
 
     fn run(&self, scope: &mut Scope) -> Result<Vec<Row>> {
         let named = &scope.places[Place::Columns as usize].clone();
-        let items = self.items(scope).or_else(|error| fail(format!("FOREACH: {error}")))?;
+        let items = self.items(scope).or_else(|error| fail(error.message().at("FOREACH")))?;
         let outer = self.columns.is_empty().then(|| scope.input.all(named)).transpose()?;
         let meter = Rc::clone(&scope.input.meter);
         let selects_all = self.columns.iter().any(|column| matches!(column, Column::All));
@@ -244,7 +244,7 @@ fn holds(scope: &Scope, clause: &str, condition: Option<&Expression>) -> Result<
     scope
         .evaluate(condition)
         .map(|value| value.is_true())
-        .or_else(|error| fail(format!("{clause}: {error}")))
+        .or_else(|error| fail(error.message().at(clause)))
 }
 
 /// Adds columns to the map at `place`, where later ones can read them.
@@ -256,8 +256,8 @@ fn select(scope: &mut Scope, columns: &[Column], place: Place) -> Result<()> {
             continue;
         };
         let value = scope.evaluate(value).and_then(|value| scope.input.meter.read(value));
-        let value =
-            value.or_else(|error| fail(format!("`{}`: {error}", brief(&name.to_string()))))?;
+        let value = value
+            .or_else(|error| fail(error.message().at(format!("`{}`", brief(&name.to_string())))))?;
         scope.input.walker().put(&mut scope.places[place as usize], &name.0, value)?;
     }
     Ok(())

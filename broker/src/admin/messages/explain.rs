@@ -147,8 +147,9 @@ async fn at_gate(
                 Some(message),
             );
         }
-        match engine.try_gate(now, author, &publish).map(|it| (it.words(publish.topic), it.verdict))
-        {
+        // The payload is the caller's own.
+        let decision = engine.try_gate(now, author, &publish);
+        match decision.map(|it| (it.words(publish.topic).reveal().to_owned(), it.verdict)) {
             None | Some((_, Verdict::Pass)) => (Some("it passes".to_owned()), Some(message)),
             Some((words, Verdict::Changed(made))) => (Some(words), Some(made)),
             Some((words, Verdict::Refuse)) => (Some(words), None),

@@ -36,11 +36,11 @@ pub(super) async fn publish(
     match &context.integrations.publish(publication).await.map_err(refusal)?[..] {
         [Accepted::Yes] => Ok(Json(PublishAnswer { warning: None })),
         [Accepted::Marked(reason)] => {
-            let warning = format!("the message is diverted or flagged by the {reason}");
+            let warning = format!("the message is diverted or flagged by the {}", reason.reveal());
             Ok(Json(PublishAnswer { warning: Some(warning) }))
         }
         [Accepted::Refused(reason)] => {
-            Err(invalid(format!("the message is refused by the {reason}")))
+            Err(invalid(format!("the message is refused by the {}", reason.reveal())))
         }
         [Accepted::Full] => {
             let warning = "the retained messages are at their limit, or the queues of all durable \

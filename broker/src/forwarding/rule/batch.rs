@@ -6,6 +6,7 @@ use std::sync::Arc;
 use broker_admin_api::IntegrationCounts;
 use broker_core::feed::{Publication, Queued};
 use broker_pipeline::{Action, Request};
+use broker_redact::Sensitive;
 
 use super::replay::{Replay, WHOLE_RULE};
 use crate::forwarding::letter::Cause;
@@ -39,14 +40,14 @@ pub(super) struct Outputs {
 #[derive(Default)]
 pub(super) struct Undelivered {
     /// They are refused for good, for this reason.
-    pub(super) refused: Vec<(Origin, String)>,
+    pub(super) refused: Vec<(Origin, Sensitive)>,
     /// The rule stopped first.
     pub(super) unsent: Vec<Origin>,
 }
 
 /// The rows of a message that one action refused, with the first reason.
 struct Failure {
-    reason: String,
+    reason: Sensitive,
     rows: Vec<u32>,
 }
 
@@ -66,7 +67,7 @@ pub(super) struct Batch {
 }
 
 impl Batch {
-    pub(super) fn refuse(&mut self, origin: Origin, action: Option<usize>, reason: String) {
+    pub(super) fn refuse(&mut self, origin: Origin, action: Option<usize>, reason: Sensitive) {
         let failure = self.failures.entry((origin.message, action));
         failure.or_insert(Failure { reason, rows: Vec::new() }).rows.push(origin.row);
     }
@@ -87,7 +88,7 @@ impl Batch {
             let mut failed = if failed.len() < rows { failed.clone() } else { Vec::new() };
             failed.sort_unstable();
             let target = actions[action].to_string();
-            let reason = format!("{target}: {reason}");
+            let reason = reason.at(&target);
             let replay = Replay { action, actions: actions.len(), target, failed, rows };
             let note = serde_json::to_string(&replay).ok();
             (origin, queued, Cause::new(&reason, u32::try_from(action + 1).ok(), note))

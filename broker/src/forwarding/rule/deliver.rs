@@ -8,6 +8,7 @@ use std::time::Duration;
 use broker_core::feed::{Accepted, FeedMember as _, Publication};
 use broker_pipeline::Request;
 use broker_records::Digest;
+use broker_redact::Sensitive;
 use broker_sinks::{Doubt, Fault, Outcome};
 use futures::future::join_all;
 use tokio::sync::Mutex;
@@ -15,6 +16,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::Running;
 use super::batch::{Batch, Origin, Outputs, Undelivered};
+use super::batch_limit::BatchLimit;
 use super::line::{Evidence, Line, Progress, Turn};
 use crate::forwarding::thread::BACKOFF;
 
@@ -38,6 +40,7 @@ pub(super) struct Target {
     scouting: Mutex<()>,
     /// No witness is sought before this time.
     next_search: Cell<Option<Instant>>,
+    batch_limit: RefCell<BatchLimit>,
 }
 
 /// One action's way to its target.
@@ -82,9 +85,18 @@ impl Running<'_> {
                     && request.runs_code()
                     && sink.probe(None).await.is_ok()
                 {
-                    let reason = fault.to_string();
+                    let reason = fault.to_string().into();
                     let doubt = Doubt { reason, is_firm: false, is_singled_out: false };
                     return vec![Outcome::Doubted(doubt)];
+                }
+                let limit = &self.targets[at].batch_limit;
+                if !outcomes.iter().all(|outcome| matches!(outcome, Outcome::Retry(_))) {
+                    limit.borrow_mut().passed(rows.len());
+                } else if rows.len() > 1
+                    && started.elapsed() < self.limits.timeout
+                    && sink.probe(None).await.is_ok()
+                {
+                    limit.borrow_mut().failed(rows.len());
                 }
                 outcomes
             };
@@ -94,7 +106,7 @@ impl Running<'_> {
             return self.retry(&way, outputs.requests).await;
         }
         let full = |publication: &Publication| {
-            Outcome::Refused(String::from(match publication.feed {
+            Outcome::Refused(Sensitive::from(match publication.feed {
                 Some(_) => "its queue is full",
                 None => "the retained messages or the subscribers' queues are full",
             }))
@@ -115,7 +127,7 @@ impl Running<'_> {
         let (health, letters) = (&self.context.health, &self.evaluator.letters);
         let (mut kept, mut announced) = (Vec::new(), Vec::new());
         for (origin, queued, cause) in batch.dead_letters(&self.evaluator.rule.actions) {
-            health.error(cause.reason(), "a message became a dead letter");
+            health.error(cause.redacted(), "a message became a dead letter");
             for letter in letters.write(queued, &cause) {
                 let list = if letter.feed.is_some() { &mut kept } else { &mut announced };
                 list.push((origin, letter));
@@ -126,7 +138,10 @@ impl Running<'_> {
         let (kept, _) = tokio::join!(publish(kept), publish(announced));
         batch.leave_queued(kept.unsent);
         for (origin, reason) in kept.refused {
-            health.error(&reason, "a dead letter can't be kept, so its message stays queued");
+            health.error(
+                reason.redacted(),
+                "a dead letter can't be kept, so its message stays queued",
+            );
             batch.leave_queued([origin]);
         }
     }
@@ -160,7 +175,7 @@ impl Running<'_> {
             Accepted::Full => full(publication),
             Accepted::NoFeed => retry("its queue does not exist yet"),
             Accepted::Invalid => Outcome::Refused(
-                "the message is too large, or its topic is invalid or reserved".to_owned(),
+                "the message is too large, or its topic is invalid or reserved".into(),
             ),
         });
         outcomes.collect()
@@ -177,7 +192,8 @@ impl Running<'_> {
         drop(way.target.scouting.lock().await);
         let mut line = Line::new(rows, &mut evidence.borrow_mut());
         let mut count_max = self.limits.messages_max;
-        while let Some(turn) = line.turn(count_max) {
+        let capped = |count| way.target.batch_limit.borrow().cap(count);
+        while let Some(turn) = line.turn(capped(count_max)) {
             let started = Instant::now();
             let Progress { has_settled, fault, doubt, .. } =
                 self.attempt(way, &mut line, turn).await;

@@ -10,6 +10,7 @@ use broker_core::feed::{Publication, Queued, Stamp};
 use broker_core::router::Message;
 use broker_core::types::{Millis, QoS};
 use broker_pipeline::{Action, PublishTemplate, Rule};
+use broker_redact::Sensitive;
 use broker_schema::Schemas;
 use broker_sql::{Context, Properties, Reading, Row};
 
@@ -57,7 +58,7 @@ impl Evaluator {
             Err(_) => work(),
         });
         // After a restart of the thread, the same message would panic again and block the queue.
-        let panicked = |_| Err("the rule panicked: see the broker's log".to_owned());
+        let panicked = |_| Err("the rule panicked: see the broker's log".into());
         let rows = catch_unwind(evaluate).unwrap_or_else(panicked).unwrap_or_else(|reason| {
             batch.refuse(origin, None, reason);
             0
@@ -71,7 +72,7 @@ impl Evaluator {
         queued.stamp.note.is_some() || self.rule.query.reads(queued.message.topic())
     }
 
-    fn rows(&self, queued: &Queued, occasion: Occasion<'_>) -> Result<Vec<Row>, String> {
+    fn rows(&self, queued: &Queued, occasion: Occasion<'_>) -> Result<Vec<Row>, Sensitive> {
         let Occasion { node, now_ns, reading, schemas } = occasion;
         let Queued { stamp, message, .. } = queued;
         if self.letters.is_own(stamp) {
@@ -85,7 +86,7 @@ impl Evaluator {
         let (reading, query) = (reading?, &self.rule.query);
         let rows =
             with_sql_message(stamp, message, node, |it| query.run_among(&reading, it, &context));
-        rows.ok_or("the queued message is damaged")?.map_err(|error| error.to_string())
+        rows.ok_or("the queued message is damaged")?.map_err(Sensitive::from)
     }
 
     fn render(
@@ -94,7 +95,7 @@ impl Evaluator {
         first: Origin,
         queued: &Queued,
         rows: &[Row],
-    ) -> Result<(), String> {
+    ) -> Result<(), Sensitive> {
         let (actions, replay) = (&self.rule.actions, Replay::of(&queued.stamp));
         let only = replay.as_ref().map(|replay| replay.action_in(actions)).transpose()?;
         for at in (0..actions.len()).filter(|at| only.is_none_or(|only| only == *at)) {
@@ -109,7 +110,7 @@ impl Evaluator {
                     room.and_then(|()| self.render_row(&actions[at], row, origin, queued, outputs));
                 match rendered {
                     Ok(bytes) => batch.bytes += bytes + ROW_OVERHEAD_BYTES,
-                    Err(reason) => batch.refuse(origin, Some(at), reason),
+                    Err(reason) => batch.refuse(origin, Some(at), reason.into()),
                 }
             }
         }

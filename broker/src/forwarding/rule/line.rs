@@ -6,6 +6,7 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use broker_core::suspicion::Suspicion;
+use broker_redact::Sensitive;
 use broker_sinks::{Doubt, Outcome};
 
 use super::batch::{Origin, Undelivered};
@@ -79,7 +80,7 @@ pub(super) struct Progress {
 pub(super) struct Line<T> {
     suspects: VecDeque<((Origin, T), Suspicion)>,
     others: VecDeque<(Origin, T)>,
-    refused: Vec<(Origin, String)>,
+    refused: Vec<(Origin, Sensitive)>,
     /// Whether an attempt has run out of time.
     pub(super) was_unanswered: bool,
 }
@@ -169,7 +170,7 @@ impl<T> Line<T> {
         outcome: Outcome,
         evidence: &Evidence,
         progress: &mut Progress,
-    ) -> Option<Option<String>> {
+    ) -> Option<Option<Sensitive>> {
         let doubt = match outcome {
             Outcome::Delivered => return Some(None),
             Outcome::Refused(reason) => {

@@ -1,6 +1,7 @@
 //! The thread of a rule: it reads its feed, evaluates, delivers in batches, and acknowledges.
 
 mod batch;
+mod batch_limit;
 mod deliver;
 mod evaluate;
 mod fill;

@@ -224,8 +224,13 @@ fn a_running_extension_is_listed_with_its_failure_and_its_log() -> Result<()> {
         ctl.soon_says("extension list", 0, &["stamp", "Running", "publish"]).await?;
         let publish = "publish -u pump-17 fleet/pump-17/telemetry/stamped trap";
         ctl.soon_says(publish, 2, &["extension stamp has failed"]).await?;
-        ctl.soon_says("extension list", 0, &["stamp: ", "out of luck"]).await?;
-        ctl.soon_says("extension log stamp", 0, &["info: trap", "error: publish failed"]).await?;
+        ctl.soon_says("extension list", 0, &["stamp: ", "it trapped"]).await?;
+        ctl.soon_says(
+            "extension log stamp",
+            0,
+            &["info: trap", "error: publish failed: out of luck"],
+        )
+        .await?;
         ctl.soon_says("extension log cold", 2, &["no extension \"cold\""]).await?;
         fs::remove_file(&file)?;
         ctl.soon_says("extension list", 0, &["no extension"]).await?;

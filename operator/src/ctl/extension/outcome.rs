@@ -161,7 +161,7 @@ impl Outcome {
             Ok(Verdict::Refuse(code, reason)) => {
                 facts.lines.push(("Code", format!("{:#04x} {code:?}", code.as_u8())));
                 facts.field("code", json!(code.as_u8()));
-                facts.add("Reason", "reason", Some(reason.as_str()));
+                facts.add("Reason", "reason", Some(reason.reveal()));
             }
             Ok(Verdict::Allow | Verdict::Challenge) => facts.login(event)?,
             Ok(_) if self.is_changed() => {
@@ -170,7 +170,7 @@ impl Outcome {
                 facts.field("changed", Value::Object(fields));
             }
             Ok(_) => {}
-            Err(why) => facts.field("error", json!(why)),
+            Err(why) => facts.field("error", json!(why.reveal())),
         }
         facts.deeds(&self.ending.deeds)?;
         self.add_services(&mut facts);

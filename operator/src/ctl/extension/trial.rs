@@ -90,7 +90,7 @@ pub(super) fn test(args: &TestArgs, is_json: bool) -> Result<bool> {
         _ => None,
     };
     let is_yes = outcome.answer(needs)?.print(is_json)?;
-    outcome.ending.answer.map(|_| is_yes).map_err(Error::msg)
+    outcome.ending.answer.map(|_| is_yes).map_err(|why| Error::msg(why.reveal().to_owned()))
 }
 
 fn answers(words: &[String]) -> Result<Vec<(Url, Response)>> {

@@ -153,11 +153,12 @@ impl Tally {
             });
         }
         for failure in judgement.failures {
-            let group = self.groups.entry((failure.name.clone(), failure.reason.clone()));
+            let reason = failure.reason.reveal().to_owned();
+            let group = self.groups.entry((failure.name.clone(), reason.clone()));
             let first = || Group {
                 outcome: word(failure.outcome),
                 schema: failure.name,
-                reason: failure.reason,
+                reason,
                 messages: 0,
                 topic: seen.topic.clone(),
                 client_id: message.client_id.to_owned(),

@@ -195,7 +195,8 @@ fn verdict(schemas: &Schemas, judgement: &Judgement) -> Answer {
         (name, Some(version)) => format!("passes schema {name}, version {version}"),
         (name, None) => format!("passes schema {name}"),
     });
-    let lines = lines.chain(failures.iter().map(|it| format!("{}: {it}", word(it.outcome))));
+    let lines =
+        lines.chain(failures.iter().map(|it| format!("{}: {}", word(it.outcome), it.reveal())));
     let mut text: String = lines.map(|line| printable(&line) + "\n").collect();
     if text.is_empty() {
         text += "passes: an empty retained message deletes, and is not checked\n";
@@ -205,7 +206,7 @@ fn verdict(schemas: &Schemas, judgement: &Judgement) -> Answer {
         "passes": failures.is_empty(),
         "passed": Vec::from_iter(passed.map(|(name, at)| json!({"schema": name, "version": at}))),
         "failures": Vec::from_iter(
-            failed.map(|it| json!({"schema": it.name, "reason": it.reason, "outcome": it.outcome}))
+            failed.map(|it| json!({"schema": it.name, "reason": it.reason.reveal(), "outcome": it.outcome}))
         ),
     });
     if let Verdict::Changed(made) = verdict {

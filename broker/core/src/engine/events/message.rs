@@ -193,6 +193,8 @@ pub(crate) fn failure_event(
 
 fn failure_fields(failure: &Failure, publish: Option<&Publish<'_>>) -> Value {
     let Failure { schema, reason, outcome } = failure;
+    // The event has the payload too.
+    let reason = reason.reveal();
     let mut fields = publish.map_or_else(|| json!({"reason": reason}), |it| fields(it, reason));
     (fields["validation"], fields["outcome"]) = (json!(schema), json!(outcome));
     fields

@@ -194,7 +194,8 @@ impl Engine {
         };
         if decision.verdict != Verdict::Pass {
             let why = || decision.words(publish.topic);
-            self.outputs().tap(|tap| tap.taken(session, publish, TraceVerdict::None, &why()));
+            self.outputs()
+                .tap(|tap| tap.taken(session, publish, TraceVerdict::None, why().redacted()));
         }
         // It takes the place of the client's packet in the exchange of its QoS.
         Some(Publish { qos: publish.qos, packet_id: publish.packet_id, ..made })
@@ -210,7 +211,7 @@ impl Engine {
     ) {
         let (code, reason) = (decision.code(), decision.reason());
         let verdict = self.count_refusal(decision);
-        self.outputs().tap(|tap| tap.taken(session, publish, verdict, &reason));
+        self.outputs().tap(|tap| tap.taken(session, publish, verdict, reason.redacted()));
         if code.is_error() {
             self.emit_dropped(now, session, publish, code);
         }
@@ -219,13 +220,13 @@ impl Engine {
             && publish.packet_id.is_some()
             && !self.connections.version(slot_of(id)).is_v5();
         if decision.verdict != Verdict::Disconnect && !is_for_later {
-            return self.acknowledge_refusal(id, session, publish, (code, reason));
+            return self.acknowledge_refusal(id, session, publish, (code, reason.reveal().into()));
         }
         if self.connections.version(slot_of(id)).is_v5() {
             let packet = Packet::Disconnect(Disconnect::new(code));
-            self.outputs().send_explained(slot_of(id), packet, &reason);
+            self.outputs().send_explained(slot_of(id), packet, reason.reveal());
         }
-        self.note(now, id, ClientEventKind::Disconnected, reason);
+        self.note(now, id, ClientEventKind::Disconnected, reason.to_string());
         self.outputs().tap(move |tap| tap.closed(id, Some(code.into())));
         self.emit_disconnected(now, id, || disconnect_reason(Some(code.into())));
         self.hang_up(now, id, WillFate::Published);

@@ -111,13 +111,14 @@ impl Engine {
             Verdict::Pass => self.enter(now, publish, publisher, source, Some(author)),
             Verdict::Changed(made) => {
                 let Some(made) = self.packet_of(now, made) else { return };
-                let why = || decision.words(publish.topic);
+                let why = || decision.words(publish.topic).to_string();
                 self.outputs().tap(|tap| tap.judged(source, publish, TraceVerdict::None, why));
                 let author = Some(author).filter(|_| made.topic == publish.topic);
                 self.enter(now, &made, publisher, source, author);
             }
             Verdict::Refuse | Verdict::Disconnect => {
-                let (verdict, why) = (self.count_refusal(&decision), || decision.reason());
+                let (verdict, why) =
+                    (self.count_refusal(&decision), || decision.reason().to_string());
                 self.outputs().tap(|tap| tap.judged(source, publish, verdict, why));
             }
         }

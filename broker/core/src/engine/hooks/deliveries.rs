@@ -108,9 +108,10 @@ impl Engine {
             return self.pump(now, session);
         }
         let loss = match ruling.refusal() {
-            Some((code, why)) => {
-                Some((code.is_error().then_some(DropReason::ExtensionRefused), Lost::Withheld(why)))
-            }
+            Some((code, why)) => Some((
+                code.is_error().then_some(DropReason::ExtensionRefused),
+                Lost::Withheld(why.redacted()),
+            )),
             None if !client.authorizer.allows(Action::Receive, held.message.topic()) => {
                 Some((Some(DropReason::ReceiveDenied), Lost::Denied))
             }

@@ -46,7 +46,7 @@ impl Connections {
         rulings: &[Ruling],
     ) {
         if let Some((_, text)) = rulings.iter().find_map(Ruling::refusal) {
-            self.remark(slot, Some(id), text);
+            self.remark(slot, Some(id), text.reveal());
         }
     }
 }

@@ -7,6 +7,7 @@ mod deliveries;
 mod filters;
 
 use broker_policy::realm::name_of;
+use broker_redact::Sensitive;
 
 pub(super) use filters::{ruled_filter, ruled_subscriptions};
 
@@ -64,7 +65,13 @@ impl Engine {
     }
 
     /// Refuses a client that is not in yet, or ends the connection of one that is, in an extension's words.
-    pub fn refuse_saying(&mut self, now: Millis, id: ConnectionId, code: ReasonCode, text: &str) {
+    pub fn refuse_saying(
+        &mut self,
+        now: Millis,
+        id: ConnectionId,
+        code: ReasonCode,
+        text: &Sensitive,
+    ) {
         let Some(connection) = self.connections.get(id).filter(|one| !one.is_closing()) else {
             return;
         };
@@ -74,11 +81,11 @@ impl Engine {
             Some(identity) => identity.username.clone(),
             None => pending.given_username.clone(),
         });
-        self.connections.remark(slot_of(id), None, text);
+        self.connections.remark(slot_of(id), None, text.reveal());
         if is_open {
             return self.fail(now, id, ReasonCode::NotAuthorized);
         }
-        let reason = text.to_owned().into();
+        let reason = text.to_string().into();
         self.effects.push(Effect::Refused { connection: id, client_id, username, reason });
         self.turn_away(now, id, code);
     }

@@ -8,6 +8,7 @@ use broker_core::codec::packet::Publish;
 use broker_core::feed::{Accepted, FeedError, Publication, Queued, Stamp};
 use broker_core::router::Message;
 use broker_core::types::Millis;
+use broker_redact::Sensitive;
 use mqtt_client::{Ack, Error, QoS};
 
 use super::translate::plain;
@@ -28,7 +29,7 @@ pub(super) enum Receipt {
 
 enum Work {
     Deliver { original: Queued, local: Message },
-    Bury { original: Queued, action: &'static str, reason: String },
+    Bury { original: Queued, action: &'static str, reason: Sensitive },
     Notify(Queued),
     Done,
 }
@@ -151,7 +152,7 @@ impl Relay<'_> {
         action: &'static str,
         reason: String,
     ) {
-        self.arrivals.push(Work::Bury { original, action, reason }, receipt);
+        self.arrivals.push(Work::Bury { original, action, reason: reason.into() }, receipt);
     }
 
     /// The next batch for this cluster. Its outcome goes to [`Relay::published`].
@@ -234,12 +235,16 @@ impl Work {
                 counts.received += 1;
             }
             Self::Deliver { original, .. } => {
-                let reason = match &answer {
+                let reason = match answer {
                     Accepted::Refused(reason) => reason,
-                    Accepted::Full => "the retained messages or the subscribers' queues are full",
-                    _ => "the message is too large for this broker, or its topic is reserved",
+                    Accepted::Full => {
+                        "the retained messages or the subscribers' queues are full".into()
+                    }
+                    _ => {
+                        "the message is too large for this broker, or its topic is reserved".into()
+                    }
                 };
-                return Self::Bury { original, action: IN, reason: reason.to_owned() };
+                return Self::Bury { original, action: IN, reason };
             }
             Self::Bury { original, action, reason } => {
                 let bare = plain(original.message.topic(), b"", original.message.qos(), false);
@@ -247,10 +252,9 @@ impl Work {
                     && let Ok(message) = Message::new(&bare, Millis::NEVER)
                     && message.bytes() < original.message.bytes()
                 {
-                    let reason = format!(
-                        "{reason}; its {} bytes are too many to keep",
-                        original.message.bytes()
-                    );
+                    let bytes = original.message.bytes();
+                    let reason =
+                        reason.map(|it| format!("{it}; its {bytes} bytes are too many to keep"));
                     return Self::Bury { original: Queued { message, ..original }, action, reason };
                 }
                 counts.dead_letters += 1;

@@ -26,7 +26,7 @@ fn spec(filter: &str, local: &str, remote: &str) -> BridgeSpec {
     BridgeSpec { topics: vec![topic], notifications: Notifications::Off, ..BridgeSpec::default() }
 }
 
-fn dead_letter(original: &Queued, action: &str, _: &str) -> Vec<Publication> {
+fn dead_letter(original: &Queued, action: &str, _: &broker_redact::Sensitive) -> Vec<Publication> {
     let Queued { stamp, message, .. } = original.clone();
     vec![Publication { feed: Some(action.into()), stamp, message }]
 }

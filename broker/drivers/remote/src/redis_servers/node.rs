@@ -69,9 +69,11 @@ impl Group {
                         .map(|value| is_error(&value).then_some(Ok(value)))
                         .collect();
                 }
-                None => Err(abort.extract_error().map_or_else(Failure::from, |_| {
-                    Failure::Source("Redis did not run the transaction".into())
-                })),
+                None => redis_refusal(&abort).and_then(|reason| {
+                    let reason =
+                        reason.unwrap_or_else(|| "Redis did not run the transaction".into());
+                    Err(Failure::Source(reason.to_string()))
+                }),
             },
         };
         vec![Some(whole); own.len()]
@@ -169,7 +171,7 @@ impl Protocol for Node {
             let trial =
                 client.send_packed_commands(pipeline.cmd("MULTI").cmd("EXEC"), 0, 2).await?;
             if let Some(reason) = trial.first().map(redis_refusal).transpose()?.flatten() {
-                return Err(Failure::User(reason));
+                return Err(Failure::User(reason.to_string()));
             }
             pipeline.clear();
         }

@@ -1,5 +1,6 @@
 //! What a reply of Redis means, and which slot a command belongs to. Pure.
 
+use broker_redact::{REDACTED, Sensitive, known_phrase};
 use crc::{CRC_16_XMODEM, Crc};
 use redis::{Arg, Cmd, Value};
 
@@ -23,20 +24,48 @@ const UNAVAILABLE: [&str; 11] = [
     "TRYAGAIN",
 ];
 
+/// The other codes of Redis. A script can reply with any word.
+const REFUSALS: [&str; 8] =
+    ["BUSYGROUP", "CROSSSLOT", "ERR", "EXECABORT", "NOGROUP", "NOPERM", "NOSCRIPT", "WRONGTYPE"];
+/// The parts of messages that quote no key and no value.
+const PHRASES: &[&str] = &[
+    "no permissions to run the '{}' command",
+    "no permissions to access",
+    "wrong number of arguments for '{}' command",
+    "unknown command",
+    "unknown subcommand",
+    "syntax error",
+    "Operation against a key holding the wrong kind of value",
+    "value is not an integer",
+    "value is not a valid float",
+    "invalid expire time",
+    "Invalid stream ID",
+    "equal or smaller than the target stream top item",
+    "Keys in request don't hash to the same slot",
+    "max number of clients reached",
+    "used memory > 'maxmemory'",
+    "read only replica",
+    "loading the dataset",
+    "Authentication required",
+    "The cluster is down",
+    "Connection refused",
+    "Protocol error",
+];
+
 /// Why Redis has turned a command down; `None` if it has not. An error that is about the server is a failure.
-pub fn redis_refusal(reply: &Value) -> Result<Option<String>> {
+pub fn redis_refusal(reply: &Value) -> Result<Option<Sensitive>> {
     let Value::ServerError(error) = reply else { return Ok(None) };
     let (code, details) = (error.code(), error.details().unwrap_or_default());
-    // The rest would show a message's data.
-    let details = details.split(", with args").next().unwrap_or_default();
-    let text = format!("{code} {details}");
+    let known = UNAVAILABLE.iter().chain(&REFUSALS).find(|known| **known == code).unwrap_or(&"ERR");
+    let meaning = known_phrase(details, PHRASES).unwrap_or_else(|| REDACTED.to_owned());
+    let text = format!("{known} {meaning}");
     match code {
         _ if UNAVAILABLE.contains(&code) => Err(Failure::Source(text)),
         "ERR" if details.starts_with("max number of clients") => Err(Failure::Source(text)),
         "MOVED" | "ASK" => Err(Failure::Source(
             "the server is a node of a Redis Cluster; set cluster to true".into(),
         )),
-        _ => Ok(Some(text)),
+        _ => Ok(Some(Sensitive::new(text, format!("{code} {details}")))),
     }
 }
 

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use broker_config::KafkaSink;
 use broker_pipeline::KafkaRecord;
+use broker_redact::Sensitive;
 use broker_remote::Failure;
 use futures::future::{BoxFuture, join_all};
 
@@ -58,7 +59,7 @@ impl Kafka {
         for topic in topics {
             questions.push(async move {
                 let leaders = self.producer.cluster.leaders(topic).await;
-                (topic, leaders.map(|leaders| leaders.len()).map_err(|failure| failure.at(topic)))
+                (topic, leaders.map(|leaders| leaders.len()))
             });
         }
         join_all(questions).await.into_iter().collect()
@@ -78,7 +79,7 @@ impl Kafka {
         let written = batch::write(runs, |run| async move {
             let entries = &entries[run];
             let outcome = self.producer.write(place, entries).await;
-            outcome.or_else(|failure| blame(failure.at(place.0), entries[0].record))
+            outcome.or_else(|failure| blame(failure, entries[0].record))
         });
         written.await
     }
@@ -152,9 +153,16 @@ fn key(item: Item<'_>, record: &KafkaRecord) -> Key {
 /// A missing or forbidden topic may be the message's fault if the message chose it.
 fn blame(failure: Failure, record: &KafkaRecord) -> Result<Outcome> {
     match failure {
-        Failure::User(reason) if !record.is_topic_fixed => Ok(Outcome::doubted(reason, true)),
+        failure if record.is_topic_fixed => Err(failure.at(&record.topic)),
+        Failure::User(reason) => Ok(Outcome::doubted(at_topic(&reason.into(), record), true)),
         failure => Err(failure),
     }
+}
+
+/// Names the record's topic. One that a message has chosen may be a part of its payload.
+fn at_topic(reason: &Sensitive, record: &KafkaRecord) -> Sensitive {
+    let named = reason.at(&record.topic);
+    if record.is_topic_fixed { named } else { Sensitive::new(reason.redacted(), named.reveal()) }
 }
 
 fn size(record: &KafkaRecord) -> usize {

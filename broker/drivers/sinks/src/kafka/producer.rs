@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use broker_config::{KafkaCompression, KafkaSink};
 use broker_process::sync::lock;
+use broker_redact::Sensitive;
 use broker_remote::Failure;
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::ResponseError as Code;
@@ -21,7 +22,7 @@ use tokio::time::sleep;
 use super::cluster::{Cluster, topic_name};
 use super::connection::{failure, misfit};
 use super::ledger::{ClusterId, Key, Ledger, Pen, Sealed};
-use super::{Entry, Place, REQUESTS_MAX, size};
+use super::{Entry, Place, REQUESTS_MAX, at_topic, size};
 use crate::{Outcome, Result};
 
 const ID_HEADER: &str = "mqtt-id";
@@ -50,8 +51,8 @@ pub(super) struct Producer {
 enum Setback {
     /// Another attempt may pass in a moment.
     Brief(Failure),
-    /// Kafka has turned the batch down, and has not stored it.
-    Refused(Code, Failure),
+    /// Kafka has turned the batch down, and has not stored it. Its message may quote a record.
+    Refused(Code, Sensitive),
     Lasting(Failure),
 }
 
@@ -85,17 +86,16 @@ impl Producer {
         loop {
             let failure = match self.attempt(place, entries).await {
                 Ok(()) => return Ok(Outcome::Delivered),
-                Err(Setback::Refused(Code::MessageTooLarge, failure)) => {
-                    return Ok(Outcome::refused(failure.at(place.0).text()));
+                Err(Setback::Refused(Code::MessageTooLarge, reason)) => {
+                    return Ok(Outcome::refused(at_topic(&reason, entries[0].record)));
                 }
-                Err(Setback::Refused(Code::RecordListTooLarge | Code::InvalidRecord, failure)) => {
-                    return Ok(Outcome::doubted(failure.at(place.0).text(), true));
+                Err(Setback::Refused(Code::RecordListTooLarge | Code::InvalidRecord, reason)) => {
+                    return Ok(Outcome::doubted(at_topic(&reason, entries[0].record), true));
                 }
-                Err(Setback::Refused(code, failure)) if is_about_numbers(code) => failure,
+                Err(Setback::Refused(code, _)) if is_about_numbers(code) => failure(code, None),
                 Err(Setback::Brief(failure)) => failure,
-                Err(Setback::Refused(_, failure) | Setback::Lasting(failure)) => {
-                    return Err(failure);
-                }
+                Err(Setback::Refused(code, _)) => return Err(failure(code, None)),
+                Err(Setback::Lasting(failure)) => return Err(failure),
             };
             sleep(Duration::from_millis(pauses.next().ok_or(failure)?)).await;
         }
@@ -161,7 +161,7 @@ impl Producer {
         let leaders = self.cluster.leaders(topic).await.map_err(Setback::Lasting)?;
         if *cluster != self.cluster.id() {
             let code = Code::UnknownProducerId;
-            return Err(Setback::Refused(code, failure(code, None)));
+            return Err(Setback::Refused(code, failure(code, None).text().into()));
         }
         let leader = leaders.get(number as usize).cloned().flatten();
         let leader =
@@ -181,14 +181,14 @@ impl Producer {
             None | Some(Code::DuplicateSequenceNumber) => return Ok(()),
             Some(code) => code,
         };
-        let failure = failure(code, result.error_message.as_deref());
+        let (failure, full) = (failure(code, None), failure(code, result.error_message.as_deref()));
         Err(match code {
             // These may come after the leader has stored the batch.
             Code::RequestTimedOut | Code::UnknownServerError | Code::Unknown(_) => {
                 Setback::Lasting(failure)
             }
             _ if code.is_retriable() => Setback::Brief(failure),
-            _ => Setback::Refused(code, failure),
+            _ => Setback::Refused(code, Sensitive::new(failure.text(), full.text())),
         })
     }
 

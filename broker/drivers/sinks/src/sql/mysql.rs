@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use broker_config::SqlSink;
-use broker_remote::mysql::{options, set_if_known};
+use broker_remote::mysql::{describe, options, set_if_known};
 use broker_remote::{Failure, Protocol};
 use broker_sql::Value;
 use mysql_async::prelude::Queryable as _;
@@ -99,7 +99,7 @@ impl Protocol for Server {
                 Err(Error::Server(error)) if !is_unavailable(&error) => {
                     Some(judge(error.code, &error.message, is_about_data(&error)))
                 }
-                Err(error) => return Err(failure(error)),
+                Err(error) => return Err(outage(error)),
             };
             client.close(statement).await?;
             if let Some(outcome) = refusal {
@@ -107,7 +107,7 @@ impl Protocol for Server {
                 return Ok(outcome);
             }
         }
-        client.query_drop("COMMIT").await?;
+        client.query_drop("COMMIT").await.map_err(outage)?;
         Ok(Outcome::Delivered)
     }
 }
@@ -155,8 +155,8 @@ fn bytes(row: &[Cell]) -> usize {
 
 fn judge(code: u16, message: &str, is_firm: bool) -> Outcome {
     match REFUSED.contains(&code) {
-        true => Outcome::refused(reason(code, message)),
-        false => Outcome::doubted(reason(code, message), is_firm),
+        true => Outcome::refused(describe(code, message)),
+        false => Outcome::doubted(describe(code, message), is_firm),
     }
 }
 
@@ -169,9 +169,10 @@ fn is_about_data(error: &ServerError) -> bool {
         || DATA_CLASSES.iter().any(|class| error.state.starts_with(class))
 }
 
+/// The error of a statement that got no values, and so can't quote any.
 fn failure(error: Error) -> Failure {
     let Error::Server(error) = error else { return error.into() };
-    let text = reason(error.code, &error.message);
+    let text = format!("{} (error {})", error.message, error.code);
     if error.state.starts_with("42") || error.code == NO_DEFAULT || is_about_data(&error) {
         Failure::User(text)
     } else {
@@ -179,6 +180,8 @@ fn failure(error: Error) -> Failure {
     }
 }
 
-fn reason(code: u16, message: &str) -> String {
-    format!("{message} (error {code})")
+/// A failure of the server after it has got values.
+fn outage(error: Error) -> Failure {
+    let Error::Server(error) = error else { return error.into() };
+    Failure::Source(describe(error.code, &error.message).to_string())
 }

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use broker_config::SqlSink;
-use broker_remote::postgresql::Connection as PostgresConnection;
+use broker_remote::postgresql::{Connection as PostgresConnection, describe};
 use broker_remote::{Failure, Protocol};
 use broker_sql::Value;
 use futures::TryStreamExt as _;
@@ -26,6 +26,8 @@ const UNAVAILABLE: [&str; 10] = ["08", "25", "28", "40", "53", "55", "57", "58",
 /// How the SQLSTATEs start that a check without values reports: they blame the statement, the schema
 /// or the rights.
 const SETUP: [&str; 5] = ["2200H", "26", "3D", "3F", "42"];
+/// A limit for one statement or transaction, which fewer rows may keep to.
+const LIMIT_EXCEEDED: &str = "53400";
 /// A value is too long, or its key exists.
 const REFUSED: [&str; 2] = ["22001", "23505"];
 /// Gives a transaction that has changed nothing a record in the log. Without one, `COMMIT` doesn't wait
@@ -170,18 +172,23 @@ async fn execute(
 
 fn judge(result: Result<(), Error>) -> Result<Outcome> {
     let Err(error) = result else { return Ok(Outcome::Delivered) };
+    if let Some(error) = error.as_db_error().filter(|error| is_among(error, &[LIMIT_EXCEEDED])) {
+        return Ok(Outcome::doubted(describe(error), false));
+    }
     let error = objection(&error)?;
     let names_a_value = error.where_().is_some_and(|place| place.contains("portal parameter $"));
     Ok(match names_a_value || is_among(error, &REFUSED) {
-        true => Outcome::refused(reason(error)),
-        false => Outcome::doubted(reason(error), true),
+        true => Outcome::refused(describe(error)),
+        false => Outcome::doubted(describe(error), true),
     })
 }
 
 /// The error of a server that works. Any other error is a failure.
 fn objection(error: &Error) -> Result<&DbError> {
     match error.as_db_error() {
-        Some(error) if is_among(error, &UNAVAILABLE) => Err(Failure::Source(reason(error))),
+        Some(error) if is_among(error, &UNAVAILABLE) => {
+            Err(Failure::Source(describe(error).to_string()))
+        }
         Some(error) => Ok(error),
         None => Err(Failure::of(error)),
     }
@@ -191,7 +198,7 @@ fn is_among(error: &DbError, starts: &[&str]) -> bool {
     starts.iter().any(|start| error.code().code().starts_with(start))
 }
 
-/// Leaves out the error's detail, which shows whole rows.
+/// The error of a statement that got no values, and so can't quote any.
 fn reason(error: &DbError) -> String {
     format!("{} (SQLSTATE {})", error.message(), error.code().code())
 }

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use broker_config::{Secret, SinkSpec, SqlSink};
 use broker_pipeline::{Request, SqlRequest};
-use broker_sinks::{Item, Outcome, Sink};
+use broker_sinks::{Doubt, Item, Outcome, Sink};
 use broker_sql::Value;
 use test_servers::{DATABASE, PASSWORD, Server, USER};
 
@@ -37,7 +37,11 @@ pub(crate) async fn expect(sink: &Sink, requests: &[Request], expected: &[&str])
 
 pub(crate) fn assert_outcomes(outcomes: &[Outcome], expected: &[&str]) {
     for (index, outcome) in outcomes.iter().enumerate() {
-        assert_like(outcome, expected[index.min(expected.len() - 1)]);
+        let full = match outcome {
+            Outcome::Refused(reason) | Outcome::Doubted(Doubt { reason, .. }) => reason.reveal(),
+            _ => "",
+        };
+        assert_like((outcome, full), expected[index.min(expected.len() - 1)]);
     }
 }
 

@@ -35,6 +35,7 @@ const REASON_STEPS: usize = 30_000;
 struct JsonSchema {
     definition: serde_json::Value,
     survey: Survey,
+    declared: reason::Declared,
     /// It is there until the drop.
     validator: Option<Validator<Metered>>,
 }
@@ -66,12 +67,13 @@ impl JsonSchema {
             let (path, fault) = reason::of(&error);
             document.mistake(&path, &format!("{fault}{}", advice(&document.value, &error)))
         })?;
-        Ok(Self { definition: document.value, survey, validator: Some(validator) })
+        let declared = reason::Declared::by(&document.value);
+        Ok(Self { definition: document.value, survey, declared, validator: Some(validator) })
     }
 
     /// Whether the payload fits. With `needs_reason`, one that doesn't gives an error.
     fn validate(&self, payload: &[u8], meter: &Meter, needs_reason: bool) -> Result<bool, Misfit> {
-        let (tree, outline) = payload::parse(payload, meter)?;
+        let (tree, outline) = payload::parse(payload, meter, &self.declared)?;
         let unexplained = || Misfit::new("", "does not fit the schema");
         let validator = self.validator.as_ref().ok_or_else(unexplained)?;
         let run = Run::new(meter, self.survey.prices, outline);
@@ -84,7 +86,9 @@ impl JsonSchema {
             .min(meter.steps_left() / 2);
         let explain = || validator.validate(run.node(&tree)).err().map(|e| reason::of(&e));
         match run.within(run.spent() + steps, explain) {
-            Ok(Some((path, fault))) => Err(Misfit::new(reason::field(&path), fault)),
+            Ok(Some((path, fault))) => {
+                Err(Misfit::new(self.declared.field_in(&path, &tree), fault))
+            }
             _ => Err(unexplained()),
         }
     }

@@ -56,7 +56,11 @@ pub(crate) struct Outline {
 ///
 /// A name that an object has twice is refused: the check would see only one value, and a consumer
 /// may take the other.
-pub(crate) fn parse<'a>(payload: &'a [u8], meter: &Meter) -> Result<(Tree<'a>, Outline), Misfit> {
+pub(crate) fn parse<'a>(
+    payload: &'a [u8],
+    meter: &Meter,
+    declared: &reason::Declared,
+) -> Result<(Tree<'a>, Outline), Misfit> {
     let bytes = payload.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(payload);
     if bytes.is_empty() {
         return Err(Misfit::new("", "is empty, but must be JSON"));
@@ -71,7 +75,7 @@ pub(crate) fn parse<'a>(payload: &'a [u8], meter: &Meter) -> Result<(Tree<'a>, O
     match reader.read(text) {
         Ok(tree) => Ok((tree, reader.outline)),
         Err(error) => Err(reader.stop.unwrap_or_else(|| match error.is_data() {
-            true => Misfit::new(reason::field(&reader.path), "is there twice"),
+            true => Misfit::new(declared.field(&reader.path, &reader.is_index), "is there twice"),
             false => Misfit::new("", format!("is not JSON: {error}")),
         })),
     }
@@ -102,6 +106,8 @@ struct Reader<'m> {
     stop: Option<Misfit>,
     /// The way to an error.
     path: Vec<String>,
+    /// Which of its steps lead into arrays.
+    is_index: Vec<bool>,
 }
 
 impl Reader<'_> {
@@ -126,7 +132,8 @@ impl Reader<'_> {
     }
 
     #[cold]
-    fn within<E>(&mut self, name: impl ToString, error: E) -> E {
+    fn within<E>(&mut self, name: impl ToString, is_index: bool, error: E) -> E {
+        self.is_index.insert(0, is_index);
         self.path.insert(0, name.to_string());
         error
     }
@@ -221,7 +228,7 @@ impl<'de> Visitor<'de> for Level<'_, '_> {
             match items.next_element_seed(self.inner()) {
                 Ok(Some(item)) => self.push(&mut all, item)?,
                 Ok(None) => return Ok(Tree::Array(all)),
-                Err(error) => return Err(self.reader.within(all.len(), error)),
+                Err(error) => return Err(self.reader.within(all.len(), true, error)),
             }
         }
     }
@@ -243,7 +250,7 @@ impl<'de> Visitor<'de> for Level<'_, '_> {
             };
             match value {
                 Ok(value) => self.push(&mut all, (name, value))?,
-                Err(error) => return Err(self.reader.within(name, error)),
+                Err(error) => return Err(self.reader.within(name, false, error)),
             }
         }
         Ok(Tree::Object(all))

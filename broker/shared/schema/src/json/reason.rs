@@ -1,11 +1,15 @@
 //! The library's errors in our words. They quote the schema, and of a payload only names.
 
+use std::collections::BTreeSet;
+
+use broker_redact::Sensitive;
 use jsonschema::ValidationError;
 use jsonschema::error::{TypeKind, ValidationErrorKind as Kind};
 use jsonschema::types::JsonType;
 use serde_json::Value;
 
-use crate::format::MISSING;
+use super::payload::Tree;
+use crate::format::{MISSING, UNDECLARED};
 
 const NAME_CHARS_MAX: usize = 40;
 const FIELD_BYTES_MAX: usize = 160;
@@ -143,6 +147,54 @@ fn fault(kind: &Kind) -> String {
 /// A part of a schema, as short JSON.
 pub(super) fn quote(value: &Value) -> String {
     cut(&value.to_string(), QUOTE_CHARS_MAX)
+}
+
+/// The keys that a schema declares. Any other key of a payload is data.
+#[derive(Default)]
+pub(crate) struct Declared(BTreeSet<String>);
+
+impl Declared {
+    pub(super) fn by(definition: &Value) -> Self {
+        let (mut keys, mut open) = (BTreeSet::new(), vec![definition]);
+        while let Some(value) = open.pop() {
+            match value {
+                Value::Object(members) => {
+                    keys.extend(members.keys().cloned());
+                    open.extend(members.values());
+                }
+                Value::Array(items) => {
+                    // Keywords such as `required` list keys.
+                    keys.extend(items.iter().filter_map(Value::as_str).map(str::to_owned));
+                    open.extend(items);
+                }
+                _ => {}
+            }
+        }
+        Self(keys)
+    }
+
+    /// As [`field`]. `is_index` tells for each step whether it leads into an array.
+    pub(super) fn field(&self, path: &[String], is_index: &[bool]) -> Sensitive {
+        let redacted = path.iter().zip(is_index).map(|(name, is_index)| {
+            if *is_index || self.0.contains(name) { name.clone() } else { UNDECLARED.to_owned() }
+        });
+        Sensitive::new(field(&Vec::from_iter(redacted)), field(path))
+    }
+
+    /// The same for a path in a payload. A key that consists of digits is no index.
+    pub(super) fn field_in(&self, path: &[String], payload: &Tree<'_>) -> Sensitive {
+        let mut at = Some(payload);
+        let is_index = path.iter().map(|name| {
+            let is_index = matches!(at, Some(Tree::Array(_)));
+            at = match at {
+                Some(Tree::Array(items)) => name.parse().ok().and_then(|n: usize| items.get(n)),
+                Some(Tree::Object(all)) => all.iter().find(|it| it.0 == **name).map(|it| &it.1),
+                _ => None,
+            };
+            is_index
+        });
+        self.field(path, &Vec::from_iter(is_index))
+    }
 }
 
 /// A path such as `readings[2].temperature`. A long one loses its start.

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use broker_redact::Sensitive;
 use broker_sql::{Meter, Value};
 use prost_reflect::{
     DynamicMessage, ExtensionDescriptor, FieldDescriptor, Kind, MapKey, MessageDescriptor,
@@ -13,7 +14,7 @@ use crate::binary::{
     deeper, fault, in_element, in_field, to_bool, to_bytes, to_double, to_float, to_integer,
     to_text, wrong_type,
 };
-use crate::format::Misfit;
+use crate::format::{Misfit, UNDECLARED};
 
 /// The longest part of an unknown key that a reason names, in bytes.
 const KEY_BYTES_MAX: usize = 40;
@@ -45,8 +46,14 @@ impl Builder<'_> {
             self.meter.step(10 + key.len() / 8)?;
             if !member.is_null() {
                 let name = &key[..key.floor_char_boundary(KEY_BYTES_MAX)];
-                self.set(&mut message, of, key, member, depth)
-                    .map_err(|misfit| in_field(&name.escape_debug().to_string(), misfit))?;
+                self.set(&mut message, of, key, member, depth).map_err(|misfit| {
+                    let Misfit { field, fault } =
+                        in_field(&name.escape_debug().to_string(), misfit);
+                    match of.get_field_by_name(key) {
+                        Some(_) => Misfit { field, fault },
+                        None => Misfit::new(Sensitive::new(UNDECLARED, field.reveal()), fault),
+                    }
+                })?;
             }
         }
         Ok(message)

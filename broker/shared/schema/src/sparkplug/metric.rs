@@ -56,12 +56,12 @@ fn holders(datatype: u64) -> &'static [&'static str] {
 pub(super) fn inside<T>(name: &str, index: Option<usize>, checked: Checked<T>) -> Checked<T> {
     checked.map_err(|Misfit { field, fault }| {
         let outer = index.map_or_else(|| name.to_owned(), |index| format!("{name}[{index}]"));
-        let field = match field.len() {
-            0 => outer,
-            _ if field.starts_with('…') => field,
+        let field = field.map(|field| match field.len() {
+            0 => outer.clone(),
+            _ if field.starts_with('…') => field.to_owned(),
             FIELD_BYTES_MAX.. => format!("…{field}"),
             _ => format!("{outer}.{field}"),
-        };
+        });
         Misfit { field, fault }
     })
 }

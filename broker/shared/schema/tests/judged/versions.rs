@@ -30,7 +30,7 @@ fn the_reason_is_that_of_a_version_that_can_read_the_payload() {
     spec.versions.push(broker_config::SchemaVersion { version: 2, ..json });
     // A string in the place of the number.
     let misfit = Schema::compile(&spec).unwrap().check("in", b"\x0a\x01a").unwrap_err();
-    assert_eq!(misfit.field, "t");
+    assert_eq!(misfit.field.redacted(), "t");
 }
 
 #[test]

@@ -199,7 +199,8 @@ impl Function {
                 result => meter.read(result),
             }
         };
-        run().or_else(|error| fail(format!("{}(): {error}", self.name)))
+        run()
+            .or_else(|error: crate::EvalError| fail(error.message().at(format!("{}()", self.name))))
     }
 }
 

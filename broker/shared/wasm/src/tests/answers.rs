@@ -152,7 +152,7 @@ fn a_message_moves_only_within_the_topics_and_the_grant() {
 
 #[test]
 fn a_refusal_has_the_usual_code_of_its_packet_and_a_reason_that_mqtt_can_carry() {
-    let refusal = |code, reason: &str| Ok(Answer::Refuse(code, reason.to_owned()));
+    let refusal = |code, reason: &str| Ok(Answer::Refuse(code, reason.into()));
     assert_eq!(
         answer(Authenticate, "REFUSE", ""),
         refusal(ReasonCode::BadUserNameOrPassword, "refused")
@@ -180,7 +180,7 @@ fn a_failure_takes_back_its_own_changes_and_messages_and_leaves_those_of_an_earl
     {
         let mut bench = Bench::with(Publish, &format!("{spoil} {end}"), "allow.publish = ['out']");
         let ending = bench.call(&mut message);
-        assert!(ending.deeds.is_empty() && !ending.answer.unwrap_err().contains("mine"));
+        assert!(ending.deeds.is_empty() && !ending.answer.unwrap_err().reveal().contains("mine"));
         assert_eq!(
             (message.text(Field::Topic), message.text(Field::Payload)),
             (Some("a/b"), Some("first"))
@@ -210,5 +210,27 @@ fn only_a_login_that_is_granted_or_goes_on_keeps_its_changes() {
         login.set(Field::Method, Some("riddle"));
         assert_eq!(bench.call(&mut login).answer, Ok(answer));
         assert_eq!(login.text(Field::Username), name);
+    }
+}
+
+#[test]
+fn a_guests_text_is_redacted_once_its_instance_has_read_a_payload_or_a_secret() {
+    let keys = "settings.token = 'hunter2'\nallow.retained = ['#']";
+    for (read, shown) in [
+        ("(call $get TOPIC)", "at a/b"),
+        ("(call $result (call $setting 'token'))", "at [redacted]"),
+        ("(call $get PAYLOAD)", "[redacted]"),
+        ("(call $result (call $secret 'key'))", "[redacted]"),
+        ("(call $result (call $retained 'config/a'))", "[redacted]"),
+    ] {
+        let body = format!("(call $write REASON (call $join 'at ' {read})) FAIL");
+        let mut bench = Bench::with(Publish, &body, keys);
+        let mut empty = event(Publish);
+        empty.set(Field::Payload, Some(""));
+        for mut event in [event(Publish), empty] {
+            let why = bench.call(&mut event).answer.unwrap_err();
+            assert_eq!(why.to_string(), format!("publish failed: {shown}"));
+            assert_has(why.reveal(), "publish failed: at");
+        }
     }
 }

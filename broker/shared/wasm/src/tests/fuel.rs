@@ -72,7 +72,7 @@ fn each_kind_of_endless_loop_is_confined_by_its_fuel() {
             .hook("publish", &format!("(loop $again {turn} (br $again)) PASS"));
         let mut bench = Bench::new(&module.bytes(), "limits.fuel = 500000");
         assert_has(
-            &bench.call(&mut event(Publish)).answer.expect_err(turn),
+            bench.call(&mut event(Publish)).answer.expect_err(turn).reveal(),
             "used all its fuel of 500000",
         );
         assert!((498_000..502_000).contains(&bench.guest.fuel()), "{turn}: {}", bench.guest.fuel());
@@ -85,7 +85,7 @@ fn memory_grows_to_its_limit_and_no_further() {
     let mut bench = Bench::with(Publish, "(memory.grow 1) PASS", "limits.memory_bytes = 131072");
     assert_eq!(bench.call(&mut event(Publish)).answer, Ok(Answer::Pass));
     assert_has(
-        &bench.call(&mut event(Publish)).answer.unwrap_err(),
+        bench.call(&mut event(Publish)).answer.unwrap_err().reveal(),
         "more than its 128 KiB of memory",
     );
     assert_eq!(bench.guest.memory_bytes(), 128 << 10);
@@ -116,6 +116,6 @@ fn traps_and_endless_recursions_are_confined_to_their_call() {
         let deeper = format!("(func $deeper (local {}) (call $deeper))", "i64 ".repeat(locals));
         let module = Module::new().with(&deeper).hook("publish", "(call $deeper) PASS");
         let ending = Bench::new(&module.bytes(), "").call(&mut event(Publish));
-        assert_has(&ending.answer.unwrap_err(), "look for an endless recursion");
+        assert_has(ending.answer.unwrap_err().reveal(), "look for an endless recursion");
     }
 }

@@ -114,7 +114,7 @@ fn event(which: Hook) -> Box<Event> {
 
 /// The answer of a hook with this body.
 fn answer(which: Hook, body: &str, keys: &str) -> Result<Answer, String> {
-    Bench::with(which, body, keys).call(&mut event(which)).answer
+    Bench::with(which, body, keys).call(&mut event(which)).answer.map_err(|why| why.reveal().into())
 }
 
 /// A body that runs this text, and tells its last value and the field RESULT. [`told`] reads that.
@@ -127,7 +127,7 @@ fn telling(text: &str) -> String {
 }
 
 fn told(ending: Ending) -> String {
-    ending.answer.unwrap_err().split_once(" failed: ").unwrap().1.to_owned()
+    ending.answer.unwrap_err().reveal().split_once(" failed: ").unwrap().1.to_owned()
 }
 
 /// What the last call in this text returns in the hook `publish`, and its result.

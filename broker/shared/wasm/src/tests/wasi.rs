@@ -77,7 +77,7 @@ fn the_last_words_of_a_runtime_are_in_the_failure_even_without_a_log() {
         ("(call $abort 0 -1 1 1) PASS", "it aborted at :1:"),
     ] {
         let mut bench = bench(body, "");
-        assert_has(&bench.call(&mut event(Publish)).answer.unwrap_err(), said);
+        assert_has(bench.call(&mut event(Publish)).answer.unwrap_err().reveal(), said);
         assert!(!bench.guest.is_ready());
     }
 }

@@ -236,7 +236,7 @@ impl Trial {
                 assert!(Field::ALL.iter().all(is_kept), "{why}: {event:?}");
                 assert!(Number::ALL.iter().all(|it| event.number(*it) == before.number(*it)));
                 assert!(deeds.is_empty() && event.editor.is_none(), "{why}: {deeds:?}");
-                assert!(is_line(why, 1024), "{why:?}");
+                assert!(is_line(why.reveal(), 1024), "{why:?}");
             }
             Ok(Answer::Pass) if hook.has_message() => {
                 let topic = self.check_message(event);
@@ -249,7 +249,7 @@ impl Trial {
             }
             Ok(Answer::Pass) => assert!(is_kept(&Field::Username)),
             Ok(Answer::Refuse(code, why)) => {
-                assert!(code.is_error() && is_line(why, 256), "{why:?}")
+                assert!(code.is_error() && is_line(why.reveal(), 256), "{why:?}")
             }
             Ok(Answer::Discard) => assert!(hook.has_message()),
             Ok(Answer::Allow) => assert!(matches!(hook, Hook::Authenticate | Hook::Authorise)),

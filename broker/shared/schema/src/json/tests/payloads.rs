@@ -116,3 +116,19 @@ fn only_values_that_fit_are_decoded_and_encoded() {
     assert_eq!(schema.decode("a", b"{}", &meter()).unwrap_err().field, "t");
     assert_eq!(schema.encode(&Value::from_json(b"{}").unwrap(), &meter()).unwrap_err().field, "t");
 }
+
+#[test]
+fn a_misfit_displays_only_the_keys_that_the_schema_declares() {
+    let rows = r#"
+        properties: {cards: {additionalProperties: {type: integer}}} | {"cards": {"a@b": "x"}} | cards.* is a string, but must be an integer
+        additionalProperties: {items: {required: [t]}} | {"4711": [{"t": 1}, {}]} | *[1].t is missing
+        patternProperties: {"^a": false} | {"ann": 1} | * is not allowed
+        unevaluatedProperties: false | {"ann": 1} | * is not allowed
+        propertyNames: {maxLength: 1} | {"ann": 1} | * has a name that is longer than 1 character
+        required: [t] | {"t": [{"4711": 1, "4711": 2}]} | t[0].* is there twice
+    "#;
+    table(rows, |row| {
+        let schema = super::compiled(row[0]).unwrap();
+        schema.check("a", row[1].as_bytes(), &super::meter()).unwrap_err().to_string()
+    });
+}

@@ -126,7 +126,7 @@ fn protobuf_encodes_only_what_fits() {
         ("{}", "n is required"),
         (r#"{"n":1.5}"#, "n must be an integer, and is a float"),
         (r#"{"n":2147483648}"#, "n is out of the range of int32"),
-        (r#"{"n":1,"x":1}"#, "x is no field of M"),
+        (r#"{"n":1,"x":1}"#, "* is no field of M"),
         (r#"{"n":1,"e":["A","B"]}"#, "e[1] is no value of its enum"),
         (r#"{"n":1,"e":[2]}"#, "e[0] is no value of its enum"),
         (r#"{"n":1,"e":"A"}"#, "e must be an array, and is a string"),

@@ -1,0 +1,62 @@
+//! Finds out how many rows a target takes at once. Pure.
+//!
+//! No list of error codes tells whether a smaller batch would pass: a proxy may just close the
+//! connection. So every failure of a target that is reachable leads to smaller batches.
+
+/// After a larger batch has failed, so many must pass before the next try.
+const PASSES_BEFORE_RETRY: u8 = 32;
+
+/// The limit of one action.
+#[derive(Default)]
+pub(super) struct BatchLimit {
+    rows_max: Option<usize>,
+    /// The last limit that passed, while a higher one is tried.
+    proven: Option<usize>,
+    passes_needed: u8,
+    has_failed: bool,
+}
+
+impl BatchLimit {
+    /// How many of `rows` the next attempt may have.
+    pub(super) fn cap(&self, rows: usize) -> usize {
+        self.rows_max.map_or(rows, |max| max.min(rows))
+    }
+
+    /// The target has processed a batch of this size.
+    pub(super) fn passed(&mut self, rows: usize) {
+        self.has_failed = false;
+        if self.rows_max.is_some_and(|max| rows >= max) {
+            self.passes_needed = self.passes_needed.saturating_sub(1);
+            if self.passes_needed == 0 {
+                (self.proven, self.rows_max) = (Some(rows), rows.checked_mul(2));
+            }
+        }
+    }
+
+    /// A whole batch has failed, although the target is reachable.
+    pub(super) fn failed(&mut self, rows: usize) {
+        // The first retry is the same request, so that the target can recognise a duplicate.
+        if !std::mem::replace(&mut self.has_failed, true) || self.cap(rows) < rows {
+            return;
+        }
+        (self.rows_max, self.passes_needed) = match self.proven.take().filter(|it| *it < rows) {
+            Some(proven) => (Some(proven), PASSES_BEFORE_RETRY),
+            None => (Some(rows.div_ceil(4)), 0),
+        };
+    }
+}
+
+#[test]
+fn any_limit_of_a_target_is_found_with_few_failures_and_forgotten_when_it_goes() {
+    for most in [1, 2, 7, 100, 499] {
+        let (mut limit, mut failures) = (BatchLimit::default(), 0);
+        for _ in 0..200 {
+            let rows = limit.cap(500);
+            failures += usize::from(rows > most);
+            if rows > most { limit.failed(rows) } else { limit.passed(rows) }
+        }
+        assert!(failures < 20 && limit.cap(500) > most / 2, "{most}: {failures}");
+        (0..50).for_each(|_| limit.passed(limit.cap(500)));
+        assert_eq!(limit.cap(500), 500);
+    }
+}
