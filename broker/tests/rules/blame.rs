@@ -118,3 +118,24 @@ fn a_message_that_a_service_never_answers_does_not_block_the_rule() {
     let [letter] = broker.dead_letters("r").try_into().unwrap();
     assert!(letter.payload == "poison" && letter.reason.contains("no answer"), "{letter:?}");
 }
+
+#[test]
+fn an_error_that_a_smaller_batch_avoids_blocks_no_rule_whatever_its_code() {
+    let Some(postgres) = Postgres::start() else { return };
+    postgres.sql(
+        "CREATE TABLE t (n serial, code text);
+         CREATE FUNCTION one_row() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+           IF count(*) > 1 FROM batch THEN RAISE USING ERRCODE = (SELECT min(code) FROM batch); END IF;
+           RETURN NULL; END $$;
+         CREATE TRIGGER one_row AFTER INSERT ON t REFERENCING NEW TABLE batch EXECUTE FUNCTION one_row()");
+    let sink = database("postgresql", &postgres.server, &postgres.server.address());
+    let sink =
+        sink.replace("[sink.", "batch = {messages_max = 4, linger_milliseconds = 5000}\n[sink.");
+    let action = insert("postgresql", "INSERT INTO t (code) VALUES (${payload})");
+    for code in ["53400", "53200", "57014", "08P01"] {
+        let broker = Single::started(&format!("{sink}{}", rule("r", ALL, &[&action])));
+        broker.publish("in", &[code; 4]);
+        assert_eq!(broker.dead_letters("r"), []);
+        assert_eq!(postgres.sql("SELECT count(*) FROM t; TRUNCATE t"), "4", "{code}");
+    }
+}

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use broker_config::{BridgeProfile, BridgeRemote, Notifications};
-use broker_core::codec::packet::{ConnAckProperties, Publish};
+use broker_config::{BridgeProfile, BridgeRemote, BridgeWill, Notifications};
+use broker_core::codec::packet::{ConnAckProperties, Publish, PublishProperties};
 use mqtt_client::{ProtocolVersion, QoS};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
 
@@ -18,6 +18,10 @@ const WINDOW_QOS_2: u16 = 10;
 const AWS_PAYLOAD_BYTES_MAX: usize = 128 << 10;
 const AWS_TOPIC_BYTES_MAX: usize = 256;
 const AWS_SLASHES_MAX: usize = 7;
+const AWS_CLIENT_ID_BYTES_MAX: usize = 128;
+const AWS_CONTENT_TYPE_BYTES_MAX: usize = 256;
+/// For the Correlation Data, and for all User Properties together.
+const AWS_PROPERTY_BYTES_MAX: usize = 8 << 10;
 const AWS_BYTES_PER_MILLISECOND: u64 = 512;
 const AZURE_PACKET_BYTES_MAX: u32 = 256 << 10;
 /// Both services take 100 messages a second.
@@ -28,7 +32,8 @@ const CLOUD_GAP_MILLISECONDS: u64 = 10;
 pub(crate) struct Limits {
     pub(crate) version: ProtocolVersion,
     pub(crate) qos_max: QoS,
-    pub(crate) retains: bool,
+    profile: BridgeProfile,
+    retains: bool,
     /// Whether the next connection gets the unacknowledged messages again.
     pub(crate) keeps_session: bool,
     pub(crate) packet_bytes_max: usize,
@@ -62,6 +67,7 @@ impl Limits {
         Self {
             version,
             qos_max: least(qos_max, [told.maximum_qos]),
+            profile: remote.profile,
             retains: remote.outgoing_retain
                 && told.retain_available != Some(false)
                 && remote.profile != BridgeProfile::AzureIotHub,
@@ -81,6 +87,11 @@ impl Limits {
     /// A message of this QoS waits while so many are in flight.
     pub(crate) fn window(&self, qos: QoS) -> usize {
         usize::from(if qos == QoS::ExactlyOnce { self.window_qos_2 } else { self.window })
+    }
+
+    /// Whether a message or a will on this topic may have RETAIN.
+    pub(crate) fn retains(&self, topic: &str) -> bool {
+        self.retains && !(self.profile == BridgeProfile::AwsIotCore && topic.starts_with('$'))
     }
 
     /// A QoS of the settings, as far as it is allowed.
@@ -133,6 +144,57 @@ pub(crate) fn check_for_aws(topic: &str, payload: &[u8]) -> Result<(), String> {
         return Ok(());
     };
     Err(format!("AWS IoT Core takes {limit}"))
+}
+
+/// The same for the properties of a message in MQTT 5.0.
+pub(crate) fn check_properties_for_aws(properties: &PublishProperties<'_>) -> Result<(), String> {
+    let user = properties.user_properties.iter().map(|(name, value)| name.len() + value.len());
+    let sizes = [
+        ("User Properties", user.sum::<usize>(), AWS_PROPERTY_BYTES_MAX),
+        (
+            "Correlation Data",
+            properties.correlation_data.map_or(0, <[u8]>::len),
+            AWS_PROPERTY_BYTES_MAX,
+        ),
+        ("a Content Type", properties.content_type.map_or(0, str::len), AWS_CONTENT_TYPE_BYTES_MAX),
+    ];
+    match sizes.into_iter().find(|(_, bytes, max)| bytes > max) {
+        Some((what, _, max)) => Err(format!("AWS IoT Core takes {what} of at most {max} bytes")),
+        None => Ok(()),
+    }
+}
+
+/// The same for a CONNECT.
+pub(crate) fn check_connect_for_aws(
+    client_id: &str,
+    will: Option<&BridgeWill>,
+) -> Result<(), String> {
+    if client_id.len() > AWS_CLIENT_ID_BYTES_MAX {
+        return Err(format!(
+            "AWS IoT Core takes client identifiers of at most {AWS_CLIENT_ID_BYTES_MAX} bytes: choose a shorter one"
+        ));
+    }
+    let checked = will.map_or(Ok(()), |will| check_for_aws(&will.topic, will.payload.as_bytes()));
+    checked.map_err(|limit| format!("{limit}: change the will"))
+}
+
+/// Says why the service forbids a topic filter. It may close the connection at one, which would stop all
+/// other topics too.
+pub(crate) fn check_filter(profile: BridgeProfile, filter: &str) -> Result<(), String> {
+    let shared = filter.strip_prefix("$share/").and_then(|rest| rest.split_once('/'));
+    let real = shared.map_or(filter, |(_, real)| real);
+    match profile {
+        BridgeProfile::AwsIotCore if real.starts_with("$aws/rules/") => {
+            Err("AWS IoT Core takes no subscriptions to Basic Ingest".into())
+        }
+        BridgeProfile::AwsIotCore => check_for_aws(real, b""),
+        BridgeProfile::AzureIotHub
+            if !filter.starts_with("devices/") && !filter.starts_with("$iothub/") =>
+        {
+            Err("Azure IoT Hub takes only topic filters below devices/ and $iothub/".into())
+        }
+        BridgeProfile::AzureIotHub | BridgeProfile::Generic => Ok(()),
+    }
 }
 
 /// The path of an Azure device, or of a module if the identifier is `DEVICE/MODULE`.

@@ -64,12 +64,15 @@ pub(super) async fn encode(
         options = options.user_properties(UserProperties::from_pairs(&[(SITE_PROPERTY, "")]));
     }
     let will = will(bridge);
+    if remote.profile == BridgeProfile::AwsIotCore {
+        profile::check_connect_for_aws(&client_id, will.as_ref()).map_err(Failure::Source)?;
+    }
     if let Some(will) = &will {
         options = options.will(Will {
             topic: &will.topic,
             payload: will.payload.as_bytes(),
             qos: limits.qos(will.qos),
-            retain: will.retain && limits.retains,
+            retain: will.retain && limits.retains(&will.topic),
             properties: WillProperties::default(),
         });
     }

@@ -355,8 +355,9 @@ impl<'a> Relay<'a> {
     /// Appends the end of a connection. DISCONNECT cancels the will, so the `0` is published.
     pub(crate) fn farewell(&self, out: &mut Vec<u8>) -> Result<(), Error> {
         if let Some(topic) = &self.remote_notification_topic {
-            let Limits { retains, version, .. } = self.far.limits;
-            plain(topic, b"0", QoS::AtMostOnce, retains).encode(version, out)?;
+            let limits = self.far.limits;
+            plain(topic, b"0", QoS::AtMostOnce, limits.retains(topic))
+                .encode(limits.version, out)?;
         }
         out.extend_from_slice(&request::DISCONNECT);
         Ok(())

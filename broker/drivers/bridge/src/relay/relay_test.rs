@@ -6,6 +6,8 @@ use broker_core::codec::packet::Publish;
 use broker_core::feed::{Accepted, FeedError, Publication, Stamp};
 use mqtt_client::ProtocolVersion::V5;
 
+mod profiles;
+
 use super::*;
 use crate::{DIRECT, Status};
 

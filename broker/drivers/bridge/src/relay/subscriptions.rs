@@ -9,6 +9,7 @@ use broker_core::types::Millis;
 use mqtt_client::{Error, PacketId, ReasonCode, request};
 
 use super::Relay;
+use crate::profile;
 
 /// The queued messages that go out before a resumed session subscribes again. The far side answers
 /// with its retained values, which must not be older than those in the queue.
@@ -27,6 +28,8 @@ pub(super) struct Subscriptions<'a> {
     unsent: Vec<&'a BridgeTopic>,
     asked: Vec<(PacketId, &'a BridgeTopic)>,
     refused: Vec<(ReasonCode, &'a BridgeTopic)>,
+    /// Why a subscription that the profile forbids is left out.
+    forbidden: Option<String>,
 }
 
 impl Subscriptions<'_> {
@@ -39,7 +42,7 @@ impl Subscriptions<'_> {
     }
 
     pub(super) fn problem(&self) -> Option<String> {
-        let (reason, topic) = self.refused.first()?;
+        let Some((reason, topic)) = self.refused.first() else { return self.forbidden.clone() };
         let filter = topic.remote_filter();
         Some(format!(
             "the far side refused the subscription to {filter} ({reason:?}): check the bridge's rights there"
@@ -63,9 +66,21 @@ impl Relay<'_> {
             spec.remote.attempt_unsubscribe && !wanted.contains(&topic.remote_filter())
         });
         unsent.extend(incoming);
+        let mut forbidden = None;
+        unsent.retain(|topic| {
+            let filter = topic.remote_filter();
+            let Err(limit) = profile::check_filter(spec.remote.profile, &filter) else {
+                return true;
+            };
+            if topic.direction != Direction::Out {
+                forbidden = Some(format!("{limit}: change the topic filter {filter}"));
+            }
+            false
+        });
         let waits = self.far.session_present && !unsent.is_empty();
         let backlog = waits.then_some(Backlog::Unread { before: now });
-        self.subscriptions = Subscriptions { backlog, unsent, ..Subscriptions::default() };
+        self.subscriptions =
+            Subscriptions { backlog, unsent, forbidden, ..Subscriptions::default() };
     }
 
     /// Whether the subscriptions wait to hear that the feed has no more old messages.

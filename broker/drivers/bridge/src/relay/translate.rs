@@ -82,12 +82,15 @@ impl Relay<'_> {
         let azure_topic;
         let mut publish = Publish { topic, packet_id, qos: item.qos, ..original };
         publish.dup = item.packet_id.is_some() && packet_id.is_some();
-        publish.retain &= limits.retains;
+        publish.retain &= limits.retains(topic);
         publish.properties.user_properties = UserProperties::from_pairs(&pairs);
         match self.bridge.spec.remote.profile {
             BridgeProfile::Generic => {}
             BridgeProfile::AwsIotCore => {
-                profile::check_for_aws(topic, publish.payload).map_err(Halt::Refuse)?
+                profile::check_for_aws(topic, publish.payload).map_err(Halt::Refuse)?;
+                if limits.version.is_v5() {
+                    profile::check_properties_for_aws(&publish.properties).map_err(Halt::Refuse)?;
+                }
             }
             BridgeProfile::AzureIotHub => {
                 azure_topic =
