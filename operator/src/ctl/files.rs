@@ -24,7 +24,7 @@ pub(super) fn objects(text: &str) -> Result<Vec<Value>> {
     let documents: Vec<Value> = serde_saphyr::from_multiple(text).map_err(|error| {
         let words =
             error.without_snippet().render_with_formatter(&serde_saphyr::UserMessageFormatter);
-        anyhow!("invalid YAML: {words}")
+        anyhow!("invalid YAML: {}", broker_redact::parser_message(&words))
     })?;
     let objects = documents.into_iter().flat_map(|mut document| match document.get_mut("items") {
         Some(Value::Array(items)) => std::mem::take(items),

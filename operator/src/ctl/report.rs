@@ -55,6 +55,7 @@ pub(super) async fn report(session: &Session, args: &ReportArgs) -> Result<Answe
     session.progress.say("removing secrets");
     let Report { mut files, mut gaps, .. } = report;
     let mut redactor = Redactor::default();
+    redactor.learn_spec(&json!(evidence.cluster.spec));
     let secrets = session.platform.secrets(&session.namespace).await;
     let secrets = gaps.note("a search for the values of Secrets", secrets);
     secrets.iter().flatten().for_each(|secret| redactor.learn(secret));

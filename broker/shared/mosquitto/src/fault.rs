@@ -66,7 +66,7 @@ pub enum Fault {
         name: String,
     },
     /// The value is not what the directive takes.
-    #[error("{at}: {name} {value:?}: {expected} is expected")]
+    #[error("{at}: {name} {:?}: {expected} is expected", broker_redact::url(value))]
     Value {
         /// The line.
         at: Position,
@@ -135,7 +135,9 @@ impl Fault {
             Self::Value { at, name: name @ "enable_proxy_protocol", .. } => {
                 (at, format!("{name} must be 1 or 2."))
             }
-            Self::Value { at, name, value, .. } => (at, format!("Invalid {name} value ({value}).")),
+            Self::Value { at, name, value, .. } => {
+                (at, format!("Invalid {name} value ({}).", broker_redact::url(value)))
+            }
             _ => return None,
         };
         Some(format!("Error: {words}\nError found at {at}."))

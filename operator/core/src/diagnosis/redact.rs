@@ -5,11 +5,11 @@ use std::collections::{BTreeSet, HashMap};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use broker_redact::REDACTED;
 use serde_json::Value;
 
 use crate::user::SecretData;
 
-const REDACTED: &str = "[redacted]";
 /// Shorter values are not searched for: they occur in any text.
 const SECRET_BYTES_MIN: usize = 6;
 /// Entries of Secrets that are public, beside certificates.
@@ -17,8 +17,8 @@ const PUBLIC_ENTRIES: [&str; 3] = ["username", "uri", "certificatesSince"];
 /// The endings of fields that hold a secret itself, and not its name or file.
 const SECRET_FIELDS: [&str; 4] = ["password", "secret", "token", "credentials"];
 
-/// Removes the free-form values of a Kubernetes object: environment, arguments, headers, paths of
-/// URLs, foreign annotations, and fields that are named like a secret.
+/// Removes the free-form values of a Kubernetes object: environment, arguments, headers, settings,
+/// paths of URLs, foreign annotations, and fields that are named like a secret.
 pub fn redact_object(value: &mut Value) {
     match value {
         Value::Array(items) => items.iter_mut().for_each(redact_object),
@@ -41,17 +41,38 @@ fn redact_field(key: &str, value: &mut Value) {
         ("env" | "httpHeaders" | "headers", Value::Array(all)) => {
             all.iter_mut().filter_map(|one| one.get_mut("value")).for_each(hide);
         }
-        ("headers", Value::Object(all)) => all.values_mut().for_each(hide),
-        // Many webhooks take their key in the path or the query.
-        ("url" | "address", Value::String(url)) => {
-            let rest = url.split_once("://").and_then(|(_, rest)| rest.split_once(['/', '?']));
-            if let Some((_, path)) = rest.filter(|(_, path)| !path.is_empty()) {
-                url.replace_range(url.len() - path.len().., REDACTED);
-            }
+        ("headers" | "settings", Value::Object(all)) => all.values_mut().for_each(hide),
+        (_, Value::String(url)) if is_address(key) => *url = host_of(url),
+        (_, Value::Array(all)) if is_address(key) => {
+            all.iter_mut().for_each(|one| redact_field(key, one))
         }
         ("args" | "command", Value::Array(all)) => all.iter_mut().for_each(hide),
         (_, value @ Value::String(_)) if is_secret() => hide(value),
         (_, value) => redact_object(value),
+    }
+}
+
+fn is_address(key: &str) -> bool {
+    let key = key.to_ascii_lowercase();
+    ["url", "urls", "address", "addresses", "endpoint", "endpoints"]
+        .iter()
+        .any(|end| key.ends_with(end))
+}
+
+/// Many webhooks take their key in the path or the query.
+fn path_of(url: &str) -> &str {
+    let rest = url.split_once("://").and_then(|(_, rest)| rest.split_once(['/', '?']));
+    rest.map_or("", |(_, path)| path)
+}
+
+fn host_of(address: &str) -> String {
+    let url = broker_redact::url(address);
+    let (host, path) = url.split_at(url.len() - path_of(&url).len());
+    match path {
+        // A connection string, such as `host=db password=…`. An `@` in a path looks like the end of a login.
+        _ if host.contains('=') || path_of(address).contains('@') => REDACTED.to_owned(),
+        "" => host.to_owned(),
+        _ => format!("{host}{REDACTED}"),
     }
 }
 
@@ -68,12 +89,32 @@ impl Redactor {
         let is_public = |key: &str| key.ends_with(".crt") || PUBLIC_ENTRIES.contains(&key);
         for (_, value) in secret.iter().filter(|(key, _)| !is_public(key)) {
             self.add(&STANDARD.encode(value));
-            for line in String::from_utf8_lossy(value).lines() {
-                let quoted = Value::from(line).to_string();
-                self.add(&quoted[1..quoted.len() - 1]);
-                self.add(line);
+            String::from_utf8_lossy(value).lines().for_each(|line| self.add_line(line));
+        }
+    }
+
+    /// Learns the headers and the paths of URLs in a cluster's spec, which its `broker.toml` repeats.
+    pub fn learn_spec(&mut self, spec: &Value) {
+        let mut open = vec![("", spec)];
+        while let Some((key, value)) = open.pop() {
+            match value {
+                Value::Object(_) if key == "headers" => {
+                    self.add_line(value["value"].as_str().unwrap_or_default())
+                }
+                Value::Object(fields) => {
+                    open.extend(fields.iter().map(|(key, it)| (key.as_str(), it)))
+                }
+                Value::Array(items) => open.extend(items.iter().map(|item| (key, item))),
+                Value::String(url) if is_address(key) => self.add_line(path_of(url)),
+                _ => {}
             }
         }
+    }
+
+    fn add_line(&mut self, line: &str) {
+        let quoted = Value::from(line).to_string();
+        self.add(&quoted[1..quoted.len() - 1]);
+        self.add(line);
     }
 
     fn add(&mut self, secret: &str) {

@@ -88,6 +88,7 @@ fn not_yaml(error: &serde_saphyr::Error) -> Outcome {
 
 pub(super) fn reason(error: &serde_saphyr::Error) -> String {
     let text = error.without_snippet().render_with_formatter(&serde_saphyr::UserMessageFormatter);
+    let text = broker_redact::parser_message(&text);
     format!("no YAML that can be read: {}", text.lines().next().unwrap_or_default())
 }
 
@@ -224,6 +225,14 @@ fn entries(
             }
         };
         for (key, content) in entries {
+            // A typo such as `{password:a,b}` turns parts of a value into keys.
+            if content.is_null() {
+                refusals.push(refusal(
+                    field.to_owned(),
+                    "an entry has no value: write `key: \"value\"`",
+                ));
+                continue;
+            }
             let path = format!("{field}.{key}");
             let content = match content {
                 Value::String(content) if is_encoded => {
@@ -243,7 +252,8 @@ fn entries(
             }
         }
     }
-    let metadata = serde_json::from_value(value["metadata"].clone())
-        .map_err(|error| vec![refusal("metadata".to_owned(), &error.to_string())])?;
+    let metadata = serde_json::from_value(value["metadata"].clone()).map_err(|error| {
+        vec![refusal("metadata".to_owned(), &broker_redact::parser_message(&error.to_string()))]
+    })?;
     if refusals.is_empty() { Ok((metadata, data)) } else { Err(refusals) }
 }

@@ -5,13 +5,13 @@ use std::time::Duration;
 use broker_config::SqlSource;
 use mysql_async::consts::ColumnType;
 use mysql_async::prelude::Queryable as _;
-use mysql_async::{Conn, Error, Value as Cell};
+use mysql_async::{Conn, Error, Statement, Value as Cell};
 use serde_json::Value;
 
 use super::{Query, Row, login};
 use crate::entry;
 use broker_remote::failure::{Failure, Result};
-use broker_remote::mysql::{options, set_if_known};
+use broker_remote::mysql::{describe, options, set_if_known};
 use broker_remote::pool::Protocol;
 use broker_remote::web::REPLY_BYTES_MAX;
 
@@ -50,7 +50,8 @@ impl Protocol for Server {
     }
 
     async fn exchange(&self, connection: &mut Conn, query: &Query) -> Result<Vec<Row>> {
-        match select(connection, query).await {
+        let statement = connection.prep(query.text.as_str()).await?;
+        match select(connection, statement, query).await {
             Ok(rows) => entry::check_count(rows.len(), query.rows_max()).map(|()| rows),
             Err(Error::Server(e))
                 if IMPOSSIBLE_TEXT.contains(&e.code) && !query.username.is_ascii() =>
@@ -58,15 +59,19 @@ impl Protocol for Server {
                 Ok(Vec::new())
             }
             Err(Error::Server(e)) if WRONG_DATA.contains(&e.code) => {
-                Err(Failure::User(format!("the query failed with error {}", e.code)))
+                Err(Failure::User(describe(e.code, &e.message).to_string()))
             }
+            Err(Error::Server(e)) => Err(Failure::Source(describe(e.code, &e.message).to_string())),
             Err(error) => Err(error.into()),
         }
     }
 }
 
-async fn select(connection: &mut Conn, query: &Query) -> Result<Vec<Row>, Error> {
-    let statement = connection.prep(query.text.as_str()).await?;
+async fn select(
+    connection: &mut Conn,
+    statement: Statement,
+    query: &Query,
+) -> Result<Vec<Row>, Error> {
     let mut parameters = vec![Cell::from(query.username.as_str()); statement.num_params().into()];
     if let (Some(access), Some(second)) = (query.access, parameters.get_mut(1)) {
         *second = access.into();

@@ -16,7 +16,7 @@ use super::{Query, Row, login};
 use crate::entry;
 use broker_remote::failure::{Failure, Result};
 use broker_remote::pool::Protocol;
-use broker_remote::postgresql::Connection;
+use broker_remote::postgresql::{Connection, describe};
 
 /// PostgreSQL counts time from the year 2000.
 const EPOCH_UNIX_SECONDS: i64 = 946_684_800;
@@ -59,15 +59,17 @@ impl Protocol for Server {
         let outcome = select(&connection.client, query).await;
         entry::check_count(outcome.as_ref().map_or(0, Vec::len), query.rows_max())?;
         connection.is_busy = false;
-        outcome.or_else(|error| match error.code() {
-            Some(code) if IMPOSSIBLE_VALUE.contains(code) && is_about_the_name(&error) => {
-                Ok(Vec::new())
+        outcome.or_else(|error| {
+            let Some(reply) = error.as_db_error() else { return Err(error.into()) };
+            if IMPOSSIBLE_VALUE.contains(reply.code()) && is_about_the_name(&error) {
+                return Ok(Vec::new());
             }
-            // These classes depend on the data, which the server's message may show.
-            Some(code) if matches!(code.code().get(..2), Some("21" | "22" | "P0")) => {
-                Err(Failure::User(format!("the query failed with SQLSTATE {}", code.code())))
-            }
-            _ => Err(error.into()),
+            let text = describe(reply).to_string();
+            Err(match reply.code().code().get(..2) {
+                // These classes depend on one user's data.
+                Some("21" | "22" | "P0") => Failure::User(text),
+                _ => Failure::Source(text),
+            })
         })
     }
 }

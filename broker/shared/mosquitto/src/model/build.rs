@@ -73,7 +73,7 @@ impl Builder {
 
     fn line(&mut self, line: &Line) {
         let Some(directive) = find(&line.name) else {
-            let (at, name) = (line.at.clone(), line.name.clone());
+            let (at, name) = (line.at.clone(), without_secret(&line.name));
             let nearest = nearest_name(&line.name);
             return self.fault(Fault::Unknown { at, name, nearest });
         };
@@ -282,5 +282,15 @@ fn makes_default_listener(name: &str, value: &str) -> bool {
         | "max_topic_alias_broker"
         | "tls_version" => false,
         _ => true,
+    }
+}
+
+/// Without a space after it, the name of a directive includes its value.
+fn without_secret(name: &str) -> String {
+    let is_secret =
+        |start: &str| ["pass", "psk", "secret", "token"].iter().any(|it| start.contains(it));
+    match name.find(['\t', '=', ':']).map(|at| &name[..=at]) {
+        Some(start) if is_secret(start) => format!("{start}{}", broker_redact::REDACTED),
+        _ => name.to_owned(),
     }
 }
