@@ -338,3 +338,33 @@ async fn a_refused_status_is_not_written_again_at_once() {
     assert!((2..15).contains(&tried), "{tried} times");
     running.stop().await;
 }
+
+/// The Kubernetes half of the canary test, whose other half runs real brokers in local mode.
+#[tokio::test]
+async fn no_status_or_event_quotes_a_secret_of_an_invalid_object() {
+    let (world, running) = pipeline(8);
+    put_secret(&world, "wrong", &[("username", "mqtt"), ("password", "c4n4ry")]);
+    let closed = format!("127.0.0.1:{}", test_kit::free_port());
+    let text = include_str!("../../../e2e/tests/clients/plugin/canary/invalid.yaml");
+    let all: Vec<(String, Value)> = serde_yaml::from_str(&text.replace("CLOSED", &closed)).unwrap();
+    until(&world, "rule/hot", "Ready", "Running").await;
+    let mut keys = Vec::new();
+    for (n, (kind, spec)) in all.iter().enumerate() {
+        let (key, spec) = (format!("{}/invalid-{n}", kind.to_lowercase()), spec.to_string());
+        apply(&world, &key, &spec[1..spec.len() - 1]);
+        keys.push(key);
+    }
+    for key in &keys {
+        let is_reported = |world: &World| {
+            !["", "Pending", "Fetching"].contains(&&*World::reason(&object(world, key), "Ready"))
+        };
+        world.until(key, is_reported).await;
+    }
+    world.until("an Event", |world| world.events().iter().any(|it| it.contains("invalid-"))).await;
+    running.stop().await;
+    for path in world.server.paths() {
+        let object = world.server.object(&path).unwrap_or_default();
+        let shown = if path.contains("/events/") { &object } else { &object["status"] };
+        assert!(!shown.to_string().contains("c4n4ry"), "{path}: {shown}");
+    }
+}

@@ -124,3 +124,18 @@ fn locate(text: &str, error: &toml::de::Error) -> ParseError {
     }
     ParseError::Syntax { line, column, message: broker_redact::parser_message(message) }
 }
+
+#[test]
+fn an_error_does_not_quote_a_secret_in_the_wrong_place() {
+    for line in [
+        "http.headers = 'Bearer 4711'",
+        "redis.password = 4711",
+        "redis = 'redis://:4711@h'",
+        "redis.password = \"4711",
+        "redis.password = x4711",
+        "redis.password = 47114711471147114711471147114711471147114711",
+    ] {
+        let error = RawConfig::parse(&format!("[[sink]]\n{line}")).unwrap_err().to_string();
+        assert!(error.starts_with("line 2") && !error.contains("4711"), "{error}");
+    }
+}

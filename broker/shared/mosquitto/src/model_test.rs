@@ -102,6 +102,10 @@ fn every_fault_is_told_with_its_line_and_what_to_write() {
             "m.conf:1: unknown directive \"listener\\t1883\"; put a space, not a tab, between a directive and its value",
         ),
         (
+            "remote_password\thunter2",
+            "m.conf:1: unknown directive \"remote_password\\t[redacted]\"; put a space, not a tab, between a directive and its value",
+        ),
+        (
             "LISTENER 1883",
             "m.conf:1: unknown directive \"LISTENER\"; Mosquitto has none of this name: remove the line",
         ),

@@ -1,6 +1,7 @@
 //! `mqtt-operator ctl` and `kubectl-mqtt` against real brokers.
 
 mod can;
+mod canary;
 mod clients;
 mod console;
 mod extensions;

@@ -1,0 +1,13 @@
+# Objects with a secret in a wrong place. Each entry is a kind and a spec.
+- [Sink, {postgresql: {address: "postgres://u:c4n4ry@CLOSED/d", database: d, credentialsSecretRef: {name: wrong}}}]
+- [Sink, {postgresql: {address: "host=CLOSED password=c4n4ry", database: d, credentialsSecretRef: {name: wrong}}}]
+- [Sink, {mysql: {address: "u:c4n4ry@tcp(CLOSED)/d", database: d, credentialsSecretRef: {name: wrong}}}]
+- [Sink, {redis: {address: "redis://:c4n4ry/c4n4ry@CLOSED"}}]
+- [Sink, {kafka: {address: "u:c4n4ry@CLOSED"}}]
+- [Sink, {http: {url: "https://u:c4n4ry@CLOSED/c4n4ry?key=c4n4ry"}}]
+- [Sink, {http: {url: "https://CLOSED", headers: [{name: key, value: "c4n4ry\nc4n4ry"}]}}]
+- [Sink, {http: {url: "https://CLOSED", tls: {caSecretRef: {name: wrong, key: password}}}}]
+- [Bridge, {remote: {address: "mqtt://u:c4n4ry@CLOSED"}}]
+- [Bridge, {remote: {address: "mqtt://CLOSED", fallbackAddresses: ["ws://u:c4n4ry@CLOSED/?c4n4ry"]}}]
+- [Extension, {module: {url: "https://u:c4n4ry@CLOSED/m?c4n4ry", sha256: &digest aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa}}]
+- [Extension, {module: {url: "https://CLOSED/m?signature=c4n4ry", sha256: *digest}, settings: {key: c4n4ry}}]
