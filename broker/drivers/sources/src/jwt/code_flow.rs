@@ -26,6 +26,8 @@ use crate::entry::Entry;
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Logins that the provider is asked about at the same time. Further ones wait.
 const LOGINS_MAX: usize = 8;
+/// A shorter client secret may be an ordinary word of an error, and masking it would give it away.
+const MASKED_BYTES_MIN: usize = 8;
 const SCOPES_DEFAULT: [&str; 2] = ["profile", "email"];
 
 /// The values that tie a provider's answer to one browser's request. It has no `Debug`.
@@ -161,10 +163,12 @@ impl CodeFlow {
             .set_pkce_verifier(PkceCodeVerifier::new(verifier.into()));
         request.request_async(&transport).await.map_err(|error| match (error, secret) {
             // The login page shows this text to anybody, and a provider may quote the request.
-            (RequestTokenError::Request(error), Some(secret)) => {
+            (RequestTokenError::Request(error), Some(secret))
+                if secret.len() >= MASKED_BYTES_MIN =>
+            {
                 wrong(&error.to_string().replace(secret, "(client secret)"))
             }
-            (RequestTokenError::Request(error), None) => error.into(),
+            (RequestTokenError::Request(error), _) => error.into(),
             _ => wrong("the response has no ID token or no access token"),
         })
     }
