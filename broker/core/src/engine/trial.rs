@@ -110,12 +110,15 @@ impl Engine {
                 Self::may_publish(&client, &topic) || client.is_asked(Action::Publish, &topic);
             match may && client.allows_flags(Action::Publish, &topic, publish.qos, publish.retain) {
                 true => Ok(()),
-                false => Err(denial(&client, &topic)),
+                false => Err(denial(&client, &Publish { topic: &topic, ..*publish })),
             }
         });
         let is_disk_low = self.durable.session_store().is_some_and(|store| store.is_disk_low());
         Admission {
-            right: explain_publish(&client, &topic, delay_seconds),
+            right: match client.allows_flags(Action::Publish, &topic, publish.qos, publish.retain) {
+                true => explain_publish(&client, &topic, delay_seconds),
+                false => client.explain_flags(&topic, publish.qos, publish.retain),
+            },
             topic,
             delay_seconds,
             obstacle: admitted.err(),
@@ -251,7 +254,7 @@ impl Engine {
 
     fn try_delay(&self, client: &Authorizer, publish: &Publish<'_>) -> Result<(), Obstacle> {
         if !Self::may_delay(client, publish) {
-            return Err(denial(client, publish.topic));
+            return Err(denial(client, publish));
         }
         let bytes = Message::new(publish, Millis::NEVER)?.bytes() as u64;
         let store = self.durable.session_store().filter(|_| publish.qos != QoS::AtMostOnce);
@@ -271,9 +274,9 @@ fn explain_publish(client: &Authorizer, topic: &str, delay_seconds: Option<u32>)
     }
 }
 
-fn denial(client: &Authorizer, topic: &str) -> Obstacle {
-    let right = client.explain(Action::Publish, topic);
-    match right.is_allowed && topic.starts_with(CONTROL_PREFIX) {
+fn denial(client: &Authorizer, publish: &Publish<'_>) -> Obstacle {
+    let right = client.explain_flags(publish.topic, publish.qos, publish.retain);
+    match right.is_allowed && publish.topic.starts_with(CONTROL_PREFIX) {
         true => Obstacle::Command,
         false => Obstacle::Denied(right),
     }

@@ -127,6 +127,12 @@ impl<'a> Who<'a> {
             _ if explanation.is_allowed && !is_allowed && action == Action::Receive => {
                 return Ruling::new(verdict, "denied: the client has lost the right to subscribe");
             }
+            _ if explanation.is_allowed && !is_allowed && rights.reads_flags() => {
+                return Ruling::new(
+                    verdict,
+                    "denied by the login's ACL for this QoS or RETAIN flag",
+                );
+            }
             // Such as a command to a broker that takes none.
             _ if explanation.is_allowed && !is_allowed => {
                 return Ruling::new(

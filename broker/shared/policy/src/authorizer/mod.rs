@@ -172,7 +172,16 @@ impl Authorizer {
 
     /// The decision with the reason: which ACL of which role, or which default.
     pub fn explain(&self, action: Action, topic: &str) -> Explanation {
-        match (self.decide(action, topic, ANY_FLAGS), &self.acl) {
+        self.explain_for(action, topic, ANY_FLAGS)
+    }
+
+    /// As [`Self::explain`], for a publish with this QoS and RETAIN flag.
+    pub fn explain_flags(&self, topic: &str, qos: QoS, retain: bool) -> Explanation {
+        self.explain_for(Action::Publish, topic, login_acl::flags(qos, retain))
+    }
+
+    fn explain_for(&self, action: Action, topic: &str, flags: Flags) -> Explanation {
+        match (self.decide(action, topic, flags), &self.acl) {
             (Verdict::Login { rank, .. }, Some(acl)) => acl.explain(action, rank as usize),
             (verdict, _) => self.rules.explain(action, verdict),
         }

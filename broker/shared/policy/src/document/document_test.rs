@@ -65,6 +65,27 @@ fn unreadable_restrictions_disable_the_client() {
     assert_eq!(imported.skipped.len(), 1);
 }
 
+#[test]
+fn a_restriction_of_the_wrong_type_is_reported_and_not_lifted() {
+    for (field, is_disabled) in [
+        (r#""disabled":"true""#, true),
+        (r#""disabled":0"#, false),
+        (r#""clientid":17"#, true),
+        (r#""roles":["guest"]"#, true),
+    ] {
+        let imported = import(&format!(r#"{{"clients":[{{"username":"a",{field}}}]}}"#)).unwrap();
+        assert_eq!(imported.skipped.len(), usize::from(is_disabled), "{field}");
+        let policy = Policy::from_records(imported.records).unwrap();
+        assert_eq!(policy.client("a").unwrap().disabled, is_disabled, "{field}");
+    }
+    let document = r#"{"roles":[{"rolename":"r","allowwildcardsubs":"false","acls":{}}],
+        "groups":[{"groupname":"g","roles":"r","clients":["a"]}]}"#;
+    let imported = import(document).unwrap();
+    assert_eq!(imported.skipped.len(), 4);
+    let policy = Policy::from_records(imported.records).unwrap();
+    assert!(!policy.role("r").unwrap().allow_wildcard_subscriptions);
+}
+
 fn sample() -> Policy {
     let mut role = Role::new("k8s:iot:pumps");
     role.acls = vec![

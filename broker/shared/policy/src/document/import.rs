@@ -80,6 +80,17 @@ pub fn import(json: &str) -> Result<Imported, DocumentError> {
     Ok(Imported { denials: denials(document), form, change_index, ..reader.finish(settings) })
 }
 
+type JsonType = (&'static str, fn(&Value) -> bool);
+
+/// Mosquitto reads a value of another type as the default, which these values mean anyway.
+const FALSE_BY_DEFAULT: JsonType =
+    ("true or false", |it| it.is_boolean() || *it == 0 || *it == "false");
+const TRUE_BY_DEFAULT: JsonType =
+    ("true or false", |it| it.is_boolean() || *it == 1 || *it == "true");
+const STRING: JsonType = ("a string", Value::is_string);
+const LIST: JsonType =
+    ("a list of objects", |it| it.as_array().is_some_and(|all| all.iter().all(Value::is_object)));
+
 #[derive(Default)]
 struct Reader {
     roles: BTreeMap<String, Role>,
@@ -97,6 +108,21 @@ impl Reader {
         self.skipped.push(SkippedEntry { path, entry, reason: reason.to_string() });
     }
 
+    /// Reports a field of the wrong JSON type. Read as absent, it would lift a restriction.
+    fn is_mistyped(
+        &mut self,
+        path: &str,
+        what: &str,
+        entry: &Map<String, Value>,
+        (key, (expected, fits)): (&str, JsonType),
+    ) -> bool {
+        let is_mistyped = field(entry, key).is_some_and(|value| !value.is_null() && !fits(value));
+        if is_mistyped {
+            self.skip(&format!("{path}/{key}"), what, format!("it must be {expected}"));
+        }
+        is_mistyped
+    }
+
     fn read_roles(&mut self, document: &Map<String, Value>) {
         for (index, entry) in objects(document, "roles") {
             let Some(name) = self.name(entry, "roles", "rolename", index) else { continue };
@@ -107,8 +133,10 @@ impl Reader {
             }
             let mut role = Role::new(name.clone());
             (role.text_name, role.text_description) = texts(entry);
-            let allow_wildcards = flag(entry, "allowwildcardsubs");
-            role.allow_wildcard_subscriptions = allow_wildcards.unwrap_or(true);
+            let what = format!("role {name:?}, allowwildcardsubs (so wildcards are denied)");
+            role.allow_wildcard_subscriptions = flag(entry, "allowwildcardsubs").unwrap_or(true)
+                && !self.is_mistyped(&path, &what, entry, ("allowwildcardsubs", TRUE_BY_DEFAULT));
+            self.is_mistyped(&path, &format!("role {name:?}, acls"), entry, ("acls", LIST));
             role.acls = self.read_acls(&path, &name, entry);
             self.places.insert(RecordKey::role(&name), path);
             self.roles.insert(name, role);
@@ -158,6 +186,12 @@ impl Reader {
             let mut client = Client { username: username.clone(), ..Client::default() };
             (client.text_name, client.text_description) = texts(entry);
             client.disabled = flag(entry, "disabled").unwrap_or(false);
+            for restriction in
+                [("disabled", FALSE_BY_DEFAULT), ("clientid", STRING), ("roles", LIST)]
+            {
+                let what = format!("{what}, {} (so the client is disabled)", restriction.0);
+                client.disabled |= self.is_mistyped(&path, &what, entry, restriction);
+            }
             client.password = self.read_password(&path, &what, entry);
             client.roles = self.read_assignments(&path, &what, entry);
             if let Some(client_id) = text(entry, "clientid").filter(|text| !text.is_empty()) {
@@ -245,6 +279,9 @@ impl Reader {
             if self.groups.contains_key(&name) {
                 self.skip(&path, what, "there is another one with this name");
                 continue;
+            }
+            for key in ["roles", "clients"] {
+                self.is_mistyped(&path, &format!("{what}, {key}"), entry, (key, LIST));
             }
             let (text_name, text_description) = texts(entry);
             let roles = self.read_assignments(&path, &what, entry);

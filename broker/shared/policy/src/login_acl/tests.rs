@@ -124,6 +124,7 @@ fn qos_and_retain_narrow_a_rule_and_no_wider_filter_evades_them() {
         rule("deny", "sub", "open/t/a"),
     ]);
     let ann = client(&acl, "c");
+    assert!(!ann.explain_flags("open/r", QoS::AtMostOnce, true).is_allowed);
     for (action, topic, retain, expected) in [
         (Publish, "open/r", false, &[0, 1, 2][..]),
         (Publish, "open/r", true, &[]),
