@@ -58,7 +58,9 @@ pub enum RefusalReason {
     #[error("the certificate is older than the user: it needs the one in the user's Secret")]
     CertificateTooOld,
     /// Neither certificate nor user name where nothing but a certificate counts.
-    #[error("no client certificate was given, and the listener accepts nothing else")]
+    #[error(
+        "no client certificate with a user name was given, and the listener accepts nothing else"
+    )]
     CertificateMissing,
     /// The password is wrong.
     #[error("wrong password")]
