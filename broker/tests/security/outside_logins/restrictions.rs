@@ -75,7 +75,8 @@ fn a_tokens_acl_applies_to_publishes_and_wills() {
 #[test]
 fn a_tokens_acl_applies_to_every_kind_of_subscription() {
     let single = single(
-        "[[auto_subscriptions]]\nfilter = 'q/fast'\nqos = 1\n[[stream]]\nname = 's'\ntopics = ['p/#']",
+        "[[auto_subscriptions]]\nfilter = 'q/fast'\nqos = 1\n\
+         [[stream]]\nname = 's'\ntopics = ['p/#']\nretention.bytes = 1048576",
     );
     let mut sender = single.client("sender");
     assert!(may_retain(&mut sender, "p/ann"));
