@@ -356,7 +356,7 @@ async fn no_status_or_event_quotes_a_secret_of_an_invalid_object() {
     }
     for key in &keys {
         let is_reported = |world: &World| {
-            !["", "Pending", "Fetching"].contains(&&*World::reason(&object(world, key), "Ready"))
+            !["", "ModulePending"].contains(&&*World::reason(&object(world, key), "Ready"))
         };
         world.until(key, is_reported).await;
     }
