@@ -6,14 +6,18 @@
 use std::cell::Cell;
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::LazyLock;
+use std::time::Duration;
 
 use kube::core::cel::{compile_schema, validate_compiled};
 use operator_api::kinds::{KINDS, Kind, Namespaced};
 use operator_api::latest::MqttCluster;
 use operator_api::{MqttAcl, MqttBackup, MqttUser, each_declared};
-use operator_core::cluster::{ClusterFacts, validate};
+use operator_core::cluster::{ClusterFacts, ValidatedCluster, validate};
 use operator_core::decode::{DEPTH_MAX, decode, unreadable};
+use operator_core::kinds::{self, Find, Module, Wanted};
+use operator_core::rights::{Driver, RetrySchedule};
 use serde_json::{Value, json};
 
 use super::world::{GROUP, World};
@@ -180,13 +184,33 @@ fn problem(object: &Value) -> Option<String> {
         .next()
 }
 
-fn is_valid(cluster: &Value) -> bool {
+fn validated(cluster: &Value) -> Option<ValidatedCluster> {
     let facts = ClusterFacts { cluster_id: "01KABCDEF".into(), ..ClusterFacts::default() };
-    validate(&decode(cluster).expect("a cluster"), &facts).is_ok()
+    validate(&decode(cluster).expect("a cluster"), &facts).ok()
+}
+
+/// Validates a cluster, or compiles and checks a declared object.
+fn compile(object: &Value, cluster: &ValidatedCluster) {
+    let kind = object["kind"].as_str().unwrap_or_default();
+    if kind == "MqttCluster" {
+        validated(object);
+    }
+    let Some(kind) = kinds::Kind::named(kind) else { return };
+    let find = Find {
+        secret: &|_| None,
+        config_map: &|_| None,
+        module: &|_| Ok(Module::new(b"module", Vec::new()).expect("a module")),
+    };
+    let (objects, zero) = ([(kind.parse)(object.clone()).expect("readable")], Duration::ZERO);
+    let retries =
+        RetrySchedule { first: zero, refused_max: zero, transient_max: zero, jitter: 0.0 };
+    Driver::new(retries).integrate(Wanted::of(cluster, &objects, "/etc".as_ref(), find));
 }
 
 #[test]
-fn every_value_within_the_schema_is_readable_and_any_other_is_named() {
+fn every_value_within_the_schema_is_handled_and_any_other_is_named() {
+    let cluster =
+        validated(&json!({"metadata": {"name": "a"}, "spec": {"version": "0.2.0"}})).unwrap();
     for generator in GENERATORS.iter() {
         for field in &generator.fields {
             let (example, name) =
@@ -194,6 +218,10 @@ fn every_value_within_the_schema_is_readable_and_any_other_is_named() {
             for value in &field.values {
                 let object = generator.with(example, field, value);
                 assert_eq!(problem(&object), None, "{name}: {value}");
+                if name.starts_with("spec") {
+                    let outcome = catch_unwind(AssertUnwindSafe(|| compile(&object, &cluster)));
+                    assert!(outcome.is_ok(), "{name}: {value}");
+                }
             }
             let Some(problem) = problem(&generator.with(example, field, &json!(-1e30))) else {
                 assert!(
@@ -206,7 +234,7 @@ fn every_value_within_the_schema_is_readable_and_any_other_is_named() {
             };
             // Of a flattened struct, serde names the whole.
             let named = problem.split(' ').nth(2).unwrap();
-            assert!(name == named || named == "spec.actions[0]", "{name}: {problem}");
+            assert!(name == named || named == "spec.actions[0].bridge", "{name}: {problem}");
         }
     }
 }
@@ -235,7 +263,7 @@ async fn apply_generated(world: &World, seed: (u32, u32)) {
     // An invalid cluster, or one without its Secrets, would not reach the planners.
     let keep = |it: &Value| {
         let spec = it["spec"].to_string();
-        is_valid(it) && !spec.contains("Ref\"") && !spec.contains("secretName")
+        !spec.contains("Ref\"") && !spec.contains("secretName") && validated(it).is_some()
     };
     let mut cluster = world.cluster();
     cluster["spec"] = json!({"version": "0.1.0", "rollout": {"minimumStable": "0s"}});

@@ -23,7 +23,7 @@ const EDITS: [(&str, &str); 5] = [
     ("user/pump-1", "quotas.connections"),
     ("acl/limits", "rules"),
     ("stream/plant", "retention"),
-    ("bridge/far", "queue.messagesMax"),
+    ("bridge/far", "remote.inflightMax"),
 ];
 
 fn set(world: &World, key: &str, field: &str, value: Value) {
