@@ -26,7 +26,8 @@ impl Redis {
         Self::start_with("")
     }
 
-    fn start_with(options: &str) -> Option<Self> {
+    /// The same with further command-line options.
+    pub fn start_with(options: &str) -> Option<Self> {
         let (serve, site) = (program("redis-server")?, Site::new());
         let arguments = format!(
             "--bind 127.0.0.1 --port {} --tls-port {} --requirepass {PASSWORD}

@@ -224,6 +224,11 @@ async fn connect(server: Login<'_>, default_port: u16, database: u16) -> Result<
     let tls = (server.tls.mode != TlsMode::Disable).then_some(server.tls);
     let stream = net::connect(net::host_and_port(server.address, default_port)?, tls).await?;
     let patient = AsyncConnectionConfig::new().set_response_timeout(None);
-    let (client, socket) = MultiplexedConnection::new_with_config(&login, stream, patient).await?;
+    let opened = MultiplexedConnection::new_with_config(&login, stream, patient).await;
+    let (client, socket) = opened.map_err(|error| {
+        // A server without the command `AUTH` repeats its arguments.
+        let text = Failure::from(error).text();
+        Failure::Source(text.split(", with args").next().unwrap_or_default().to_owned())
+    })?;
     Ok((client, SocketTask::spawn(socket)))
 }

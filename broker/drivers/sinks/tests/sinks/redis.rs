@@ -174,3 +174,9 @@ async fn a_write_that_gives_up_on_a_slow_node_makes_no_room_for_more_connections
     // Redis numbers its connections, and the test has made two since.
     assert_eq!(own_id(), before + 2);
 }
+
+#[tokio::test]
+async fn a_server_that_repeats_the_login_does_not_get_the_password_into_the_error() {
+    let Some(redis) = Redis::start_with("--rename-command AUTH OTHER") else { return };
+    assert_like(open(redis.source().servers()).probe(&[]).await, "Unavailable…unknown command");
+}

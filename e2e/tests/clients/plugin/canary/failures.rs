@@ -271,7 +271,7 @@ impl Servers {
                 expected,
             );
         }
-        add("Stream", "kept", json!({"topics": ["in"]}), "");
+        add("Stream", "kept", json!({"topics": ["in"], "retention": {"bytes": "16Mi"}}), "");
         Ok(all)
     }
 }
