@@ -113,8 +113,11 @@ fn only_values_that_fit_are_decoded_and_encoded() {
     let schema = compiled("required: [t]").unwrap();
     let value = schema.decode("a", br#"{"t": 1.5, "a": [null]}"#, &meter()).unwrap();
     assert_eq!(schema.encode(&value, &meter()).unwrap(), br#"{"t":1.5,"a":[null]}"#);
-    assert_eq!(schema.decode("a", b"{}", &meter()).unwrap_err().field, "t");
-    assert_eq!(schema.encode(&Value::from_json(b"{}").unwrap(), &meter()).unwrap_err().field, "t");
+    assert_eq!(schema.decode("a", b"{}", &meter()).unwrap_err().field, "t".into());
+    assert_eq!(
+        schema.encode(&Value::from_json(b"{}").unwrap(), &meter()).unwrap_err().field,
+        "t".into()
+    );
 }
 
 #[test]
