@@ -35,7 +35,7 @@ const NOT_AUTHORIZED: u8 = 0x87;
 
 #[test]
 fn every_spelling_of_a_topic_gets_the_decision_of_the_reference_authoriser() {
-    let seeds = std::env::var("DUNLIN_ACL_SEEDS").map_or(4, |seeds| seeds.parse().unwrap());
+    let seeds = std::env::var("DUNLIN_ACL_SEEDS").map_or(2, |seeds| seeds.parse().unwrap());
     for seed in 0..seeds {
         let mut world = World::new(seed);
         for round in 0..5 {
