@@ -123,18 +123,22 @@ impl<'a> Library<'a> {
         if inner["header"]["is_const"] == true {
             out.provides.insert(format!("{own}as const fn"));
         }
-        let shape = entries(&inner["kind"]).next().map_or(&Value::Null, |(_, shape)| shape);
+        let (syntax, shape) = entries(&inner["kind"]).next().unwrap_or((kind, &Value::Null));
         let members = list(shape).chain(list(&shape["fields"])).chain(list(&inner["variants"]));
         let is_exhaustive = matches!(kind.as_str(), "struct" | "enum" | "variant")
             && !list(&item["attrs"]).any(|attribute| attribute == "non_exhaustive")
             && shape["has_stripped_fields"] != true
             && !members.clone().any(Value::is_null);
         if is_exhaustive {
-            out.provides.insert(format!("{own}as an exhaustive {kind}"));
+            out.provides.insert(format!("{own}as an exhaustive {kind} ({syntax})"));
             out.requires.extend(members.clone().map(|id| format!("{own}{}", name(self.item(id)))));
         }
         let children = ["items", "impls", "implementations"].map(|key| list(&inner[key]));
         for child in members.chain(children.into_iter().flatten()).map(|id| self.item(id)) {
+            // The trait determines the methods of its implementations.
+            if inner["trait"].is_object() && child["inner"]["function"].is_object() {
+                continue;
+            }
             let mut described = Item::default();
             self.describe(&own, child, &mut described);
             if kind == "trait" && lacks_default(&child["inner"]) {
@@ -178,9 +182,7 @@ impl<'a> Library<'a> {
                 let parts = fields.iter().map(|(key, field)| match key.as_str() {
                     key if NO_SIGNATURE.contains(&key) => String::new(),
                     "const" | "value" if has("type") => String::new(),
-                    "kind" if field.is_object() && (has("impls") || has("discriminant")) => {
-                        entries(field).map(|(shape, _)| shape.as_str()).collect()
-                    }
+                    "kind" if has("impls") || has("discriminant") => String::new(),
                     _ => match self.render(field) {
                         text if text.is_empty() => text,
                         text => format!("{key}({text})"),
@@ -236,6 +238,8 @@ mod tests {
             ["pub id: u8, }", "pub id: u8, pub more: u8 } pub use Client;", ""],
             ["One", "One, Two(u8)", ""],
             ["_a", "_b", ""],
+            ["(i8);", "{ private: i8 }", ""],
+            ["#[derive(Clone)]", "impl Clone for Spec { fn clone(&self) -> Self { loop {} } }", ""],
             ["u16,", "u16, pub more: u8", "x::Spec now requires Spec more"],
             ["u16,", "u16, private: u8", "as an exhaustive struct"],
             ["u16", "u32", "x::Spec no longer has Spec port"],

@@ -160,6 +160,7 @@ impl<'a> Diff<'a> {
             self.changed(&format!("{at} {key}"), get(pair, key));
         }
         for (at, parameters) in self.pairs(at, get(pair, "parameters"), |it| it["name"].clone()) {
+            self.default(&format!("{at} default"), get(get(parameters, "schema"), "default"));
             self.schema(&at, get(parameters, "schema"), Access::Write);
         }
         let [old, new] = pair.map(|operation| {
@@ -181,9 +182,6 @@ impl<'a> Diff<'a> {
     }
 
     fn schema(&mut self, at: &str, pair: Pair<'a>, access: Access) {
-        if access == Access::Write {
-            self.default(&format!("{at} default"), get(pair, "default"));
-        }
         if let [Some(old), Some(new)] = get(pair, "$ref").map(Value::as_str)
             && !self.visited.insert(([old, new], access))
         {
@@ -191,6 +189,12 @@ impl<'a> Diff<'a> {
         }
         let pair = self.resolve(pair);
         self.keywords(at, pair, access);
+        for (name, _) in entries(&pair[0]["properties"]).filter(|_| access == Access::Write) {
+            if !list(&pair[0]["required"]).any(|required| required == name) {
+                let fields = get(get(pair, "properties"), name);
+                self.default(&format!("{at}.{name} default"), get(fields, "default"));
+            }
+        }
         for (at, fields) in self.members(&format!("{at}."), get(pair, "properties")) {
             self.schema(&at, fields, access);
         }
@@ -227,7 +231,13 @@ impl<'a> Diff<'a> {
                 .into_iter()
                 .filter(|key| !receiver[key].is_null() && !is_subset(&sender[key], &receiver[key])),
         );
-        if !list(&receiver["required"]).all(|field| is_subset(field, &sender["required"])) {
+        // The API server fills in the defaults of a custom resource.
+        let is_crd = self.documents[0]["spec"].is_object();
+        let is_sent = |field: &Value| {
+            let default = &new["properties"][field.as_str().unwrap_or_default()]["default"];
+            is_subset(field, &sender["required"]) || (is_crd && !default.is_null())
+        };
+        if !list(&receiver["required"]).all(is_sent) {
             broken.push("required");
         }
         for (key, value) in entries(new).filter(|_| access == Access::Write) {
@@ -246,7 +256,10 @@ impl<'a> Diff<'a> {
 
 /// Whether a bound refuses a value that the `old` schema and its Rust integer type accepted.
 fn is_tighter(key: &str, old: &Value, bound: &Value) -> bool {
-    let format = old["format"].as_str().and_then(|format| format.split_once("int"));
+    // A CRD omits the formats of unsigned integers, which Kubernetes doesn't know.
+    let omitted = if bound.as_f64() == Some(u32::MAX.into()) { "uint32" } else { "int64" };
+    let format = old["format"].as_str().or((old["type"] == "integer").then_some(omitted));
+    let format = format.and_then(|format| format.split_once("int"));
     let (min, max) = format.map_or((f64::MIN, f64::MAX), |(sign, bits)| {
         let half = 2_f64.powi(bits.parse().unwrap_or(64) - 1);
         let (min, max) = if sign == "u" { (0.0, 2.0 * half - 1.0) } else { (-half, half - 1.0) };
@@ -277,15 +290,19 @@ mod tests {
         let old =
             "{spec: {names: {shortNames: [mqc]}, versions: [{name: v1, schema: {openAPIV3Schema:
             {required: [port], properties: {port: {type: integer, format: uint16},
-             modes: {maxItems: 4, items: {enum: [A, B], default: A}}}}}}]}}";
+             modes: {maxItems: 4, items: {enum: [A, B]}, default: [A]}, count: {minimum: 0, type: integer}}}}}]}}";
         let edits = [
             ["modes:", "more: {required: [a], default: 1}, modes:", ""],
             ["uint16", "uint16, minimum: 0, maximum: 65535", ""],
+            ["minimum: 0", "maximum: 4294967295", ""],
+            ["minimum: 0", "maximum: 9223372036854774784", ""],
+            ["[port], properties: {port: {", "[], properties: {port: {default: 1, ", ""],
             ["maxItems: 4", "maxItems: 5", ""],
+            ["minimum: 0", "maximum: 5000000000", ".count maximum changed"],
             ["modes:", "kinds:", ".modes was removed"],
-            ["default: A", "default: B", ".modes[] default changed"],
-            [", default: A", "", ".modes[] default changed"],
-            ["[port]", "[port, modes]", "required changed"],
+            ["[A]", "[B]", ".modes default changed"],
+            [", default: [A]", "", ".modes default changed"],
+            ["[port]", "[port, count]", "required changed"],
             ["[port]", "[]", "required changed"],
             ["[A, B]", "[A, B, C]", "enum changed"],
             ["[A, B]", "[A]", "enum changed"],
