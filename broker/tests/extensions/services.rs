@@ -105,7 +105,7 @@ fn each_service_works_with_its_grant_and_says_what_to_grant_without() {
         ("hello from may", ExtensionLevel::Warning)
     );
     assert!(tally.store_bytes > 0);
-    rig.alone.log("hello from may");
+    rig.until_logged("may", "hello from may");
 
     let mut next = Asker::new(&rig, "may");
     assert_eq!([next.ask("attribute"), next.ask("store_get")], ["-1", "5 value"]);

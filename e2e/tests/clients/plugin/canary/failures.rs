@@ -13,10 +13,7 @@ const ACTIONS: &[(&str, &str)] = &[
         "sink: {name: pg, statement: 'INSERT INTO t (n) VALUES (${v})'}",
         "invalid input syntax for the type, parameter $1 (SQLSTATE 22P02)",
     ),
-    (
-        "sink: {name: pg, statement: 'INSERT INTO t (v) VALUES (${v})'}",
-        "not-null constraint violated, table",
-    ),
+    ("sink: {name: pg, statement: 'INSERT INTO t (v) VALUES (${v})'}", r#"column \"n\""#),
     (
         "sink: {name: pg, statement: 'INSERT INTO absent VALUES (${v})'}",
         "does not exist (SQLSTATE 42P01)",
@@ -271,6 +268,7 @@ impl Servers {
                 expected,
             );
         }
+        add("User", "pump", json!({"authentication": {"password": {}}}), "");
         add("Stream", "kept", json!({"topics": ["in"], "retention": {"bytes": "16Mi"}}), "");
         Ok(all)
     }

@@ -147,7 +147,7 @@ fn search_routes(viewer: &Browser, objects: &[&Value], leaks: &mut Leaks) -> Res
         json!({"kind": kind, "name": it["metadata"]["name"]})
     });
     let others = [
-        json!({"kind": "group", "name": "all"}),
+        json!({"topic": null}),
         json!({"payloads": true, "payload_bytes_max": 99, "name": "kept"}),
     ];
     let variants: Vec<_> = named.chain(others).collect();
