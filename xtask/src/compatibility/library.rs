@@ -215,7 +215,9 @@ mod tests {
 
     fn rustdoc(source: &str) -> Value {
         let mut command = Command::new("rustdoc");
-        command.args("- -o - --crate-name x -Zunstable-options --output-format json".split(' '));
+        command.args(
+            "- -o - --crate-name x -Awarnings -Zunstable-options --output-format json".split(' '),
+        );
         command.env("RUSTC_BOOTSTRAP", "1").stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = command.spawn().unwrap();
         child.stdin.take().unwrap().write_all(source.as_bytes()).unwrap();
@@ -223,7 +225,7 @@ mod tests {
     }
 
     const SOURCE: &str = "
-        mod first { #[derive(Clone)] pub struct Spec { pub port: u16, } } pub use first::Spec;
+        mod first { #[derive(Clone)] pub struct Spec { pub port: u16, } } pub use self::first::Spec;
         pub mod latest { #[non_exhaustive] pub struct Spec { pub id: u8, } }
         pub enum Mode { On { spec: Spec, }, Off }
         #[non_exhaustive] pub enum Open { One }
@@ -235,7 +237,7 @@ mod tests {
     fn a_library_may_move_and_add_items_but_not_break_its_callers() {
         let edits = [
             ["first", "released", ""],
-            ["pub id: u8, }", "pub id: u8, pub more: u8 } pub use Client;", ""],
+            ["pub id: u8, }", "pub id: u8, pub more: u8 } pub use super::Client;", ""],
             ["One", "One, Two(u8)", ""],
             ["_a", "_b", ""],
             ["(i8);", "{ private: i8 }", ""],
@@ -252,9 +254,20 @@ mod tests {
             ["i8", "*const i8", "marker::Send"],
             ["call() {}", "call();", "now requires Hook call"],
         ];
-        let released = rustdoc(SOURCE);
-        assert_edits(SOURCE, &edits, |[_, new]| {
-            let [old, new] = interfaces(&[released.clone(), rustdoc(new)]).unwrap();
+        // One run of rustdoc covers all versions: each is a module, documented with its source.
+        let versions = edits.iter().map(|[from, to, _]| SOURCE.replace(from, to));
+        let modules = versions.chain([SOURCE.into()]).enumerate().map(|(index, source)| {
+            let quoted = format!("{source:?}");
+            format!("pub mod v{index} {{ #[doc = {quoted:?}] pub mod x {{ {source} }} }}")
+        });
+        let all = rustdoc(&String::from_iter(modules));
+        let mut docs = [all.clone(), all];
+        assert_edits(SOURCE, &edits, |sources| {
+            for (doc, source) in docs.iter_mut().zip(sources.map(|it| format!("{it:?}"))) {
+                let (_, module) = entries(&doc["index"]).find(|it| it.1["docs"] == source).unwrap();
+                doc["root"] = module["id"].clone();
+            }
+            let [old, new] = interfaces(&docs).unwrap();
             old.breaks(&new)
         });
     }

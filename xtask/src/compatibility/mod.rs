@@ -140,7 +140,7 @@ fn entries(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
 /// Applies each edit (from, to, expected) to `old`. It must cause a break that contains `expected`,
 /// or no break if that is empty.
 #[cfg(test)]
-fn assert_edits(old: &str, edits: &[[&str; 3]], breaks: impl Fn([&str; 2]) -> Vec<String>) {
+fn assert_edits(old: &str, edits: &[[&str; 3]], mut breaks: impl FnMut([&str; 2]) -> Vec<String>) {
     for [from, to, expected] in edits {
         assert!(old.contains(from), "{from}");
         let found = breaks([old, &old.replace(from, to)]).join("\n");
