@@ -47,10 +47,7 @@ fn a_publisher_that_ends_with_too_few_messages_is_noted() {
     assert_eq!(habits.at_end(&schemas), []);
     assert!(passes(&schemas, &mut habits, &message("in", "1")));
     let [failure] = habits.at_end(&schemas).try_into().unwrap();
-    assert_eq!(
-        failure.to_string(),
-        "schema s: the connection ended after 1 of at least 2 messages"
-    );
+    assert_eq!(failure.reveal(), "schema s: the connection ended after 1 of at least 2 messages");
     assert_eq!(failure.outcome, SchemaOutcome::Noted);
     assert!(passes(&schemas, &mut habits, &message("in", "1")));
     assert_eq!(habits.at_end(&schemas), []);
