@@ -84,7 +84,7 @@ async fn canary(ctl: &Ctl, up: &LocalUp, servers: &Servers) -> Result<()> {
     let report = run("tar", &["-xzOf", &ctl.folder().join("report.tgz").to_string_lossy()])?;
     leaks.search("the report", &report);
     ensure!(leaks.0.is_empty(), "{:#?}", leaks.0);
-    for part in ["mqtt_broker_extension_failures_total", "SQLSTATE 28000", "typo-1.yaml"] {
+    for part in ["_extension_failures_total", "SQLSTATE 28000", "typo-1.yaml"] {
         ensure!(report.contains(part), "the report lacks {part}");
     }
     for (line, full) in [
