@@ -354,7 +354,11 @@ impl Applying<'_> {
     pub(super) fn publish_due(&mut self, due: Due) {
         let Due { client_id, username, message, expires_at } = due;
         let Some(publish) = message.publish() else { return };
-        let authorizer = self.context.policy.authorizer(username.as_deref(), client_id.as_str());
+        let mut authorizer =
+            self.context.policy.authorizer(username.as_deref(), client_id.as_str());
+        if !self.store.has_feature(Feature::LoginAcls) {
+            authorizer.act_as_below_level_9();
+        }
         if self.is_reserved(publish.topic)
             || !authorizer.allows(Action::Publish, publish.topic)
             || !authorizer.allows_flags(Action::Publish, publish.topic, publish.qos, publish.retain)

@@ -325,7 +325,6 @@ impl Deliveries<'_> {
             let connection = session.connection.and_then(|slot| self.connections.at(slot));
             connection.is_some_and(|state| state.source_refuses(&session.authorizer, text))
         });
-        // With its `$share/name/`, as Mosquitto does: `#` is no right to share a Subscription.
         if is_refused || !self.sessions.may_subscribe(slot, text, qos) {
             self.counters.subscriptions_denied += 1;
             self.tell_denied(slot, Action::Subscribe, filter.filter);

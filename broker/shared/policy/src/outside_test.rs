@@ -192,3 +192,19 @@ fn neither_the_default_access_nor_a_missing_acl_file_overrules_a_source() {
         assert!(rights.is_asked(Action::Publish, "a") && !rights.allows(Action::Publish, "a"));
     }
 }
+
+#[test]
+fn a_username_with_a_slash_is_denied_its_topics_but_not_granted_them() {
+    let groups = [
+        group("deny", 1, "open/%u", false),
+        group("open", 0, "open/#", true),
+        group("own", 0, "own/%u", true),
+    ];
+    let policy = Policy::from_records(groups.concat()).unwrap();
+    let user = said(&["deny", "open", "own"]).stored_name("a/b");
+    let found = ["open/a/b", "open/a/c", "own/a/b"].map(|topic| may(&policy, &user, topic));
+    assert_eq!(found, [false, true, false]);
+    let mut older = policy.authorizer(Some(&user), "c");
+    older.act_as_below_level_9();
+    assert!(older.allows(Action::Publish, "open/a/b") && !older.allows(Action::Publish, "own/a/b"));
+}

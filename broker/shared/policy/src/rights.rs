@@ -51,13 +51,18 @@ impl Policy {
         let source = self.rule_source(username.as_deref(), strangers);
         let rules = self.compiled.rule_set(source, strangers.default_access);
         let acl = username.as_deref().and_then(|name| LoginAcl::of(name, &client_id));
+        // Users may choose their names at a source: `ann/x` must not reach the topics of `ann`.
+        let username_only_denies =
+            user.source.and(user.name).is_some_and(|name| name.contains('/'));
         let username = match (user.realm, user.source) {
             (None, None) => username,
-            (Some(_), None) => user.name.map(Arc::from),
-            // Users may choose their names at a source: `ann/x` must not reach the topics of `ann`.
-            (_, Some(_)) => user.name.filter(|name| !name.contains('/')).map(Arc::from),
+            _ => user.name.map(Arc::from),
         };
-        Authorizer::new(rules, Identity { username, client_id }, acl.map(Arc::new))
+        Authorizer::new(
+            rules,
+            Identity { username, client_id, username_only_denies },
+            acl.map(Arc::new),
+        )
     }
 
     /// The roles of a stored user name, in evaluation order.

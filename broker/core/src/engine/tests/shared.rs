@@ -96,9 +96,9 @@ fn no_local_is_a_protocol_error_and_retained_messages_are_not_sent() {
 }
 
 #[test]
-fn the_right_to_subscribe_is_that_of_the_whole_filter() {
+fn a_denial_of_the_filter_or_of_the_group_refuses_a_shared_subscription() {
     let acls = [
-        (AclType::SubscribePattern, "#", false),
+        (AclType::SubscribePattern, "t/#", false),
         (AclType::SubscribePattern, "$share/+/denied/#", false),
         (AclType::SubscribeLiteral, "$share/g/literal", false),
     ];
@@ -106,7 +106,7 @@ fn the_right_to_subscribe_is_that_of_the_whole_filter() {
     let a = rig.connect(Connect { user_name: Some("u"), ..connect("a") });
     for (filter, code) in [
         ("t", "0x87"),
-        ("$share/g/t", "0x00"),
+        ("$share/g/t", "0x87"),
         ("$share/g/denied/x", "0x87"),
         ("$share/g/literal", "0x87"),
         ("$share/h/literal", "0x00"),

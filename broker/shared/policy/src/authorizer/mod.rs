@@ -70,6 +70,8 @@ impl Action {
 pub(crate) struct Identity {
     pub(crate) username: Option<Arc<str>>,
     pub(crate) client_id: Arc<str>,
+    /// Whether a Deny with `%u` applies, but an Allow with it grants nothing.
+    pub(crate) username_only_denies: bool,
 }
 
 impl Identity {
@@ -100,6 +102,14 @@ impl Authorizer {
         acl: Option<Arc<LoginAcl>>,
     ) -> Self {
         Self { rules, identity, acl }
+    }
+
+    /// Decides as brokers below feature level 9 do, so that all apply the log alike. They skip a Deny
+    /// with `%u` for an identity provider's username with `/`.
+    pub fn act_as_below_level_9(&mut self) {
+        if self.identity.username_only_denies {
+            self.identity.username = None;
+        }
     }
 
     /// Names the content of the rules.

@@ -66,9 +66,11 @@ impl Naive<'_> {
                     true => acl.acl_type.is_literal(),
                     false => covers(&denial.topic, &inner(acl)),
                 };
+                let is_any_group = acl.topic.starts_with("$share/+") || acl.topic == "$share/#";
                 !is_exception
-                    || (place(role), acl.acl_type, -acl.priority)
-                        > (place(other), denial.acl_type, -denial.priority)
+                    || (is_any_group || denial.topic == "#")
+                        && (place(role), acl.acl_type, -acl.priority)
+                            > (place(other), denial.acl_type, -denial.priority)
             }
             (Because::Acl { role, .. }, Because::WildcardSubscription { role: other }) => {
                 place(role) >= place(other)

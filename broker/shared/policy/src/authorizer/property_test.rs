@@ -227,6 +227,8 @@ fn a_group_acl_opens_a_denied_or_dollar_filter_only_by_naming_it() {
         ("!$share/# $share/+/$aws/#", "$aws/#", false),
         ("$share/# !secret/#", "secret/a", false),
         ("$share/g/jobs/# !#", "jobs/a", true),
+        ("!jobs/# $share/g/jobs/#", "jobs/a", true),
+        ("!jobs/# $share/+/jobs/#", "jobs/a", false),
         ("!# $share/g/jobs/#", "jobs/a", false),
     ] {
         let acl = |(at, text): (i32, &str)| Acl {

@@ -218,6 +218,24 @@ impl RuleSet {
 
     /// The one authorisation decision. The caller has resolved every prefix but `$share/GROUP/`.
     pub(super) fn decide(&self, action: Action, topic: &str, identity: &Identity) -> Verdict {
+        let verdict = self.decide_as(action, topic, identity);
+        match verdict {
+            Verdict::Rule { allow: true, .. } | Verdict::Default { allow: true }
+                if identity.username_only_denies && self.names_matter(action) =>
+            {
+                self.decide_without_username(action, topic, identity)
+            }
+            _ => verdict,
+        }
+    }
+
+    #[cold]
+    fn decide_without_username(&self, action: Action, topic: &str, identity: &Identity) -> Verdict {
+        self.decide_as(action, topic, &Identity { username: None, ..identity.clone() })
+    }
+
+    #[inline(always)]
+    fn decide_as(&self, action: Action, topic: &str, identity: &Identity) -> Verdict {
         match self.basis {
             Basis::Roles => self.decide_by_rules(action, topic, identity),
             Basis::Asked => self.decide_or_ask(action, topic, identity),
@@ -294,7 +312,7 @@ impl RuleSet {
         if filter_decides { by_filter } else { by_group }
     }
 
-    /// Whether a group ACL is an exception to a denial, and has at least its priority.
+    /// Whether a group ACL is an exception to a denial, with the priority that it needs.
     fn overrules(&self, group_rank: u32, denial_rank: u32) -> bool {
         let is_first = group_rank < denial_rank;
         let Some(((role, group), (other, denial))) =
@@ -303,7 +321,9 @@ impl RuleSet {
             return is_first;
         };
         shared::is_exception(group, denial)
-            && (is_first || role.name == other.name && group.priority >= denial.priority)
+            && (is_first
+                || shared::needs_no_priority(group, denial)
+                || role.name == other.name && group.priority >= denial.priority)
     }
 
     /// The ACL with this rank, and its role.

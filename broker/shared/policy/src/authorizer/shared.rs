@@ -34,6 +34,12 @@ pub(super) fn reaches_dollar_filters(acl: &Acl) -> bool {
     filter_of(acl).is_some_and(|filter| !acl.allow || filter.starts_with('$'))
 }
 
+/// Whether an exception holds whatever its priority, as in Mosquitto: it is for one group, and the
+/// denial is not that of everything.
+pub(super) fn needs_no_priority(group: &Acl, denial: &Acl) -> bool {
+    denial.topic != "#" && !matches!(group.topic.split('/').nth(1), Some("+" | "#"))
+}
+
 /// Whether a group ACL allows nothing but what `denial` denies, so that it was meant as an exception.
 pub(super) fn is_exception(group: &Acl, denial: &Acl) -> bool {
     match denial.acl_type.is_literal() {
