@@ -3,10 +3,10 @@
 mod arrivals;
 pub(crate) mod loops;
 mod outbox;
-#[cfg(test)]
-mod relay_test;
 mod renewal;
 mod subscriptions;
+#[cfg(test)]
+mod tests;
 pub(crate) mod topics;
 pub(crate) mod translate;
 
