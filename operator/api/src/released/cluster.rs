@@ -56,7 +56,7 @@ use crate::cluster::{
     )
 )]
 #[serde(rename_all = "camelCase")]
-#[schemars(with = "crate::latest::MqttClusterSpec")]
+#[schemars(with = "crate::latest::MqttClusterSpec", description = "A cluster of MQTT brokers.")]
 pub struct MqttClusterSpec {
     pub version: String,
     #[serde(default = "default_replicas")]
