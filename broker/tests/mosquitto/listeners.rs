@@ -16,7 +16,6 @@ const BOB: &str = "bob:$7$101$DlWyOvsiGlykPezo$BtZGV7GZpfOKqyc5T2OKbE2gycsJkYI9w
 
 const NOT_AUTHORIZED: u8 = 0x87;
 const NO_MATCHING_SUBSCRIBERS: u8 = 0x10;
-const QUOTA_EXCEEDED: u8 = 0x97;
 const QOS_NOT_SUPPORTED: u8 = 0x9B;
 const RETAIN_NOT_SUPPORTED: u8 = 0x9A;
 
@@ -221,24 +220,25 @@ fn global_max_clients_counts_connected_clients_and_stored_sessions_together() {
             "listener PORT 127.0.0.1\nallow_anonymous true\nglobal_max_clients 2\nuser root";
         broker.write("m.conf", &format!("{lines}\npersistence {persistence}\n"));
         broker.start(&["-c", "m.conf"]);
+        // Like Mosquitto, the broker closes a client beyond the limit without a CONNACK.
         let visit = |client_id: &str, is_clean: bool| {
             let mut client = Client::plain(broker.address);
             client.send(&connect(client_id, None, b"", is_clean));
-            client.expect(CONNACK).body[1]
+            client.receive().map(|connack| connack.body[1])
         };
         let _online = broker.client("online", None, b"");
         let mut stored = Client::plain(broker.address);
         stored.send(&connect("stored", None, b"", false));
         stored.expect(CONNACK);
-        assert_eq!(visit("third", true), QUOTA_EXCEEDED);
+        assert_eq!(visit("third", true), None);
         let mut taken_over = broker.client("online", None, b"");
 
         stored.send(&packet(0xE0, &[]));
         stored.until_closed();
         // Its commit follows that of the disconnect.
         publish(&mut taken_over, "barrier", true);
-        assert_eq!([visit("third", true), visit("third", false)], [QUOTA_EXCEEDED; 2]);
-        assert_eq!(visit("stored", true), 0);
-        eventually("the discarded session frees its slot", || visit("third", true) == 0);
+        assert_eq!([visit("third", true), visit("third", false)], [None; 2]);
+        assert_eq!(visit("stored", true), Some(0));
+        eventually("the discarded session frees its slot", || visit("third", true) == Some(0));
     }
 }

@@ -123,7 +123,7 @@ async fn a_module_from_a_url_stays_in_force_until_a_good_one_replaces_it() {
         (second.replace("/2", "/1"), "DigestMismatch", "the module's SHA-256 is"),
         (second.replace("/2", "/3"), "FetchFailed", "404"),
         (server.offer("/text", b"<html>"), "InvalidModule", "no WebAssembly module"),
-        (format!("{second}, secretRef: {{name: bad}}"), "StartFailed", "no unit is set"),
+        (format!("{second}, secretRef: {{name: bad}}"), "StartFailed", "failed: [redacted]"),
         ("module: {file: a.wasm}".to_owned(), "InvalidSpec", "only laptop mode"),
     ] {
         apply(&world, KEY, &fields);
