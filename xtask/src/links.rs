@@ -42,12 +42,16 @@ fn links(text: &str) -> impl Iterator<Item = &str> {
     starts.filter_map(|rest| Some(rest.split_once(')')?.0)).filter(|link| !link.contains(':'))
 }
 
-/// The anchors of the headings, as GitHub makes them.
+/// The anchors of the headings, as GitHub generates them, and those of `<a id>` elements.
 fn anchors(text: &str) -> impl Iterator<Item = String> {
-    prose(text).filter(|line| line.starts_with('#')).map(|line| {
-        let title = line.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
-        title.replace(|letter: char| !letter.is_alphanumeric() && !"-_".contains(letter), "")
-    })
+    let explicit = text.split("<a id=\"").skip(1).filter_map(|rest| rest.split('"').next());
+    prose(text)
+        .filter(|line| line.starts_with('#'))
+        .map(|line| {
+            let title = line.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+            title.replace(|letter: char| !letter.is_alphanumeric() && !"-_".contains(letter), "")
+        })
+        .chain(explicit.map(str::to_owned))
 }
 
 #[cfg(test)]

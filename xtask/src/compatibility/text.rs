@@ -5,6 +5,7 @@ use super::Interface;
 /// Commands, flags and arguments, from the generated page with the output of every `--help`.
 pub(super) fn commands(page: &str) -> Interface {
     let mut interface = Interface::default();
+    let mut globals = Vec::new();
     for (title, help) in page.split("\n##").skip(1).filter_map(|part| part.split_once('\n')) {
         let command = title.trim_start_matches(['#', ' ']);
         let usage = help.lines().find_map(|line| line.strip_prefix("Usage: ")).unwrap_or_default();
@@ -13,7 +14,10 @@ pub(super) fn commands(page: &str) -> Interface {
         let values = (1..=values.len()).map(|count| format!("{count} values"));
         interface.item(command).requires.extend(values.chain(flags.into_iter().map(Into::into)));
         let mut position = 0;
-        for entry in arguments(help) {
+        globals.retain(|(parent, _)| command.starts_with(parent));
+        globals.push((format!("{command} "), crate::reference::commands::global_options(help)));
+        let inherited = globals.iter().flat_map(|(_, options)| arguments(options));
+        for entry in arguments(help).into_iter().chain(inherited) {
             let (syntax, description) = entry.split_once("  ").unwrap_or((&entry, ""));
             let flags = Vec::from_iter(syntax.split([' ', ',']).filter(|it| it.starts_with('-')));
             position += usize::from(flags.is_empty());

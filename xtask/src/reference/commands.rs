@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, ensure};
 pub(super) fn all(folder: &Path) -> Result<String> {
     let mut text = String::new();
     for program in ["kubectl-mqtt", "mqtt-operator", "mqtt-broker"] {
-        add(folder, &[program], &mut text)?;
+        add(folder, &[program], "", &mut text)?;
     }
     Ok(text)
 }
@@ -24,19 +24,34 @@ pub(super) fn printed(folder: &Path, words: &[&str]) -> Result<String> {
     Ok(String::from_utf8(output.stdout)?)
 }
 
-fn add(folder: &Path, words: &[&str], text: &mut String) -> Result<()> {
+/// Appends the help of a command and its subcommands, without the global options of `parent`.
+fn add(folder: &Path, words: &[&str], parent: &str, text: &mut String) -> Result<()> {
     let (help, name) = (printed(folder, &[words, &["--help"]].concat())?, words.join(" "));
-    let lines: Vec<_> = help.lines().map(str::trim_end).collect();
+    let own = match global_options(parent) {
+        "" => help.clone(),
+        _ => help.replace(global_options(&help), ""),
+    };
+    let mut lines: Vec<_> = own.lines().map(str::trim_end).collect();
+    lines.dedup_by(|one, other| one.is_empty() && other.is_empty());
     let depth = if words.len() == 1 { "##" } else { "###" };
     let title = name.replace("kubectl-mqtt", "kubectl mqtt");
     *text += &format!("{depth} {title}\n\n```text\n{}\n```\n\n", lines.join("\n").trim_end());
     // `mqtt-operator ctl` has the commands of the plugin.
     if words != ["mqtt-operator", "ctl"] {
         for command in commands(&help) {
-            add(folder, &[words, &[command]].concat(), text)?;
+            add(folder, &[words, &[command]].concat(), &help, text)?;
         }
     }
     Ok(())
+}
+
+/// The section "Global options" of a help text, or "".
+pub(crate) fn global_options(help: &str) -> &str {
+    const HEADING: &str = "\nGlobal options:\n";
+    let Some(start) = help.find(HEADING) else { return "" };
+    let rows = help[start + HEADING.len()..].split_inclusive('\n');
+    let length: usize = rows.take_while(|row| row.starts_with([' ', '\n'])).map(str::len).sum();
+    help[start..][..HEADING.len() + length].trim_end()
 }
 
 /// The commands that a help lists.

@@ -1,6 +1,6 @@
 //! Writes the generated pages of the manual: resources, `broker.toml`, commands and the admin API. IO.
 
-mod commands;
+pub(crate) mod commands;
 mod fields;
 
 use std::path::Path;
