@@ -27,9 +27,11 @@ fetch_python() { python3 -m venv . && echo "$1" >requirements.txt && bin/pip ins
 fetch_awsiot() { fetch_python "$1"; }
 fetch_node() { echo "$1" >package.json && npm install --no-audit --no-fund --silent; }
 fetch_assemblyscript() { cp "$wildcards"/package*.json . && npm ci --ignore-scripts --no-audit --no-fund --silent; }
-fetch_kafka() {
+fetch_kafka() { fetch_jars org.apache.kafka kafka_2.13 "$1"; }
+fetch_hivemq() { fetch_jars com.hivemq hivemq-mqtt-client "$1"; }
+fetch_jars() {
 	echo "<project><modelVersion>4.0.0</modelVersion><groupId>dunlin</groupId><artifactId>tests</artifactId><version>0</version>
-		<dependencies><dependency><groupId>org.apache.kafka</groupId><artifactId>kafka_2.13</artifactId><version>$1</version>
+		<dependencies><dependency><groupId>$1</groupId><artifactId>$2</artifactId><version>$3</version>
 		</dependency></dependencies></project>" >pom.xml
 	mvn -q -B dependency:copy-dependencies -DoutputDirectory=.
 }
@@ -40,4 +42,5 @@ fetch awsiot python3 awsiotsdk==1.31.0
 fetch node npm "$(cat e2e/node/package.json)"
 fetch assemblyscript npm "$(cat "$wildcards/package-lock.json")"
 fetch kafka mvn 4.4.0
+fetch hivemq mvn 1.4.2
 exit $status

@@ -6,6 +6,7 @@ mod clients;
 mod console;
 mod extensions;
 mod inspect;
+mod manual;
 mod operate;
 mod person;
 mod rebalance;
