@@ -67,7 +67,7 @@ example-extension: ## an extension in Rust that turns binary frames into JSON on
 example-pipeline example-bridge example-schemas example-extension example-stream: build-quick
 	./examples/$(@:example-%=%)/run.sh $(TARGET)/quick
 
-test: ## unit, golden and property tests, controllers, real brokers and clients on loopback (CRATE=broker-core, ONLY=word)
+test: ## unit, golden and property tests, controllers, real brokers and clients on loopback (SLOW=1, CRATE=broker-core, ONLY=word)
 	./e2e/test.sh
 
 test-full: ## the second tier: every scenario on kind, 200 simulation seeds, rustdoc, the build without drivers

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# `make test`: every test that needs no Kubernetes cluster. It fetches nothing but crates. A test whose program is missing is left out.
+# `make test`: the tests that need no Kubernetes cluster. It downloads only crates, and skips a test whose optional tool is missing.
+#   SLOW=1                    includes e2e/slow-tests.txt, the simulation, the fuzz targets and mqtt-bench, as CRATE and ONLY do
 #   CRATE=broker-core         builds and runs the tests of this crate only
 #   ONLY="retained will"      runs only tests whose names contain one of these words
 #   DUNLIN_TEST_REQUIRE=all   a test that would be left out fails
@@ -10,6 +11,12 @@ target=${CARGO_TARGET_DIR:-target}; mkdir -p "$target/tests"; target=$(cd "$targ
 
 echo "== building"
 packages=(--workspace --bins)
+read -ra words <<<"${ONLY:-}"
+slow=${SLOW:-}; slow=${slow#0}${CRATE:-}${ONLY:-}
+if [ -z "$slow" ]; then
+	packages+=(--exclude broker-sim --exclude broker-fuzz --exclude mqtt-bench)
+	mapfile -t words < <(sed -n 's/^[^#]/--skip=&/p' e2e/slow-tests.txt)
+fi
 [ -z "${CRATE:-}" ] || packages=(--package "$CRATE" --package workspace-features)
 # The tests of these crates start the binaries of other crates.
 case ${CRATE:-} in e2e | operator) "$cargo" build --workspace --bins --example test-features ;; esac
@@ -20,7 +27,7 @@ unset RUSTC_WORKSPACE_WRAPPER
 echo "== built in $SECONDS s"
 
 if previous=$(./e2e/previous.sh --if-built); then export DUNLIN_PREVIOUS_BROKER=$previous; fi
-if ./e2e/apiserver.sh available && grep -q '"name":"test_kit"' "$target/tests/build.json"; then
+if [ -n "$slow" ] && ./e2e/apiserver.sh available && grep -q '"name":"test_kit"' "$target/tests/build.json"; then
 	echo "== starting a Kubernetes API server"
 	api=$(mktemp -d)
 	trap './e2e/apiserver.sh stop "$api"; rm -rf "$api"' EXIT
@@ -30,5 +37,5 @@ fi
 
 # Tests that run side by side hold more sockets than the usual soft limit of 1,024.
 ulimit -Sn hard 2>/dev/null || true
-read -ra words <<<"${ONLY:-}"
 INSTA_WORKSPACE_ROOT=$PWD "$target/debug/run-tests" "$target/tests" "${words[@]}"
+[ -n "$slow" ] || echo "The slow tests were not run: make test SLOW=1 includes them."
