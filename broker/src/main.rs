@@ -44,7 +44,7 @@ fn main() -> ExitCode {
         Some(Command::ImportMosquitto(args)) => import(&args),
         Some(Command::ScramPassword(args)) => scram_password(&args),
         Some(Command::ConsoleLink(args)) => console_link(&args),
-        Some(Command::Openapi) => print(&format!("{:#}", broker::admin::openapi())),
+        Some(Command::Openapi) => print(&format!("{:#}", broker_admin::openapi())),
         None if args.mosquitto.is_given() => {
             run(&RunArgs { mosquitto: args.mosquitto, ..RunArgs::default() })
         }

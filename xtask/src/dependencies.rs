@@ -23,7 +23,7 @@ const UNNAMED: [(&str, &str); 4] = [
 
 /// The folders whose crates a crate's product may use. The first row that holds its folder counts.
 /// Tools and tests may use everything.
-const DIRECTIONS: [(&str, &[&str]); 13] = [
+const DIRECTIONS: [(&str, &[&str]); 15] = [
     // These two convert the replicated state from and to `mosquitto.db`.
     ("broker/shared/mosquitto", &["broker/shared", "broker/core"]),
     ("operator/mosquitto", &["broker/shared", "broker/core", "operator"]),
@@ -46,6 +46,29 @@ const DIRECTIONS: [(&str, &[&str]); 13] = [
             "broker/control",
             "broker/process",
             "broker/drivers/remote",
+            "broker/tls",
+        ],
+    ),
+    (
+        "broker/kinds",
+        &[
+            "broker/shared",
+            "broker/core",
+            "broker/process",
+            "broker/drivers",
+            "broker/cluster",
+            "broker/gate",
+        ],
+    ),
+    (
+        "broker/services",
+        &[
+            "broker/shared",
+            "broker/core",
+            "broker/process",
+            "broker/drivers",
+            "broker/cluster",
+            "broker/logins",
             "broker/tls",
         ],
     ),
@@ -195,6 +218,7 @@ mod tests {
     fn a_crate_uses_only_the_layers_below_it() {
         let may = |from: &str, to: &str| may_use(from.as_ref(), to.as_ref());
         assert!(may("broker/cluster", "broker/shared/mqtt") && may("e2e/sim", "broker/cluster"));
+        assert!(!may("broker/kinds", "broker/services") && may("broker/admin", "broker/kinds"));
         assert!(!may("broker/tls", "broker/cluster") && !may("operator/core", "broker/core"));
         assert!(!may("broker", "operator/pki") && !may("broker/shared/sql", "broker/logins"));
     }

@@ -39,7 +39,7 @@ pub(crate) fn breaches(root: &Path, sources: &[(String, String)]) -> Result<Vec<
             }));
         }
         let named = match name.as_str() {
-            name if name.starts_with("broker/src/metrics/") => {
+            name if name.starts_with("broker/admin/src/metrics/") => {
                 after(code, &BROKER_METRIC_CALLS, "")
             }
             "operator/src/metrics.rs" => after(code, &[""], "mqtt_operator_"),

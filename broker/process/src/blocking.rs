@@ -1,7 +1,9 @@
-//! Runs work on Tokio's blocking pool.
+//! Runs work on Tokio's blocking pool, or on a dedicated thread.
 
 use std::any::Any;
+use std::io;
 
+use tokio::sync::oneshot;
 use tokio::task::{JoinError, JoinHandle};
 
 type Output = Box<dyn Any + Send>;
@@ -20,4 +22,16 @@ pub fn spawn_blocking<T: Send + 'static>(
 
 fn spawn_erased(work: Box<dyn FnOnce() -> Output + Send>) -> JoinHandle<Output> {
     tokio::task::spawn_blocking(work)
+}
+
+/// Runs `act` on a new thread, which goes on if the future is dropped.
+pub async fn aside<T: Send + 'static>(
+    name: &str,
+    stack_bytes: usize,
+    act: impl FnOnce() -> T + Send + 'static,
+) -> io::Result<T> {
+    let (sender, result) = oneshot::channel();
+    let thread = std::thread::Builder::new().name(name.to_owned()).stack_size(stack_bytes);
+    thread.spawn(move || drop(sender.send(act())))?;
+    result.await.map_err(|_| io::Error::other("its thread has panicked"))
 }

@@ -57,6 +57,15 @@ impl Latency {
     }
 }
 
+/// The durations of a thread's event-loop iterations.
+#[derive(Debug, Default)]
+pub struct Turns {
+    /// By the wall clock.
+    pub wall: Latency,
+    /// By the thread's own CPU time, which leaves out waits for a core or a disk.
+    pub cpu: Latency,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

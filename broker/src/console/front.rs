@@ -16,7 +16,7 @@ use broker_admin_api::{Reason, path};
 use broker_config::Console;
 
 use super::page::{FILES, items};
-use crate::admin::Refusal;
+use broker_admin::Refusal;
 
 /// How all routes of the admin API begin.
 const API: &str = "/v1/";

@@ -10,9 +10,9 @@ use std::net::{SocketAddr, TcpListener};
 use broker_config::Config;
 use tokio::task::JoinSet;
 
-use crate::admin::{self, AdminContext};
 use crate::run::StartError;
-use crate::side_thread;
+use broker_admin::AdminContext;
+use broker_services::side_thread;
 
 pub(crate) use front::in_front_of;
 pub(crate) use page::content_type;
@@ -23,7 +23,10 @@ pub(crate) struct ConsolePort(TcpListener);
 impl ConsolePort {
     /// Binds the port; `None`: the console has none.
     pub(crate) fn open(config: &Config) -> Result<Option<Self>, StartError> {
-        let bind = |address| side_thread::listen("console.listen", address).map(Self);
+        let bind = |address| {
+            let failed = |source| StartError::Bind { what: "console.listen", address, source };
+            side_thread::listen(address).map(Self).map_err(failed)
+        };
         config.console.listen.map(bind).transpose()
     }
 
@@ -35,7 +38,9 @@ impl ConsolePort {
         context: AdminContext,
     ) -> Result<SocketAddr, StartError> {
         let console = config.console.clone();
-        let serve = move |listener| admin::serve_console(listener, context, console);
+        let serve =
+            move |listener| broker_admin::serve_console(listener, context, console, in_front_of);
         side_thread::start(tasks, "console", self.0, serve)
+            .map_err(|source| StartError::Thread { name: "console", source })
     }
 }

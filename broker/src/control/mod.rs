@@ -16,10 +16,10 @@ use broker_records::{Actor, Via};
 use ring::rand::{SecureRandom as _, SystemRandom};
 use tokio::sync::mpsc;
 
-use crate::audit::{Attempt, Refused, refused};
 use broker_cluster::records::RecordsError;
 use broker_cluster::threads::{ControlOrder, ControlRequest, ToWorker};
 use broker_process::telemetry::Chain;
+use broker_services::audit::{Attempt, Refused, refused};
 
 pub(crate) use cluster::import_once;
 pub(crate) use document::{Document, check_writable, create_document};

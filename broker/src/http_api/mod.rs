@@ -22,15 +22,15 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
 use tokio_rustls::TlsAcceptor;
 
-use crate::admin::{
-    ConnectionError, HANDSHAKE_TIMEOUT, OPEN_HEAD_TIMEOUT, RequestPermits, requests,
-};
-use crate::audit::{Attempt, Refused, refused};
 use crate::sys::SysTree;
 use crate::worker::{Credentials, HttpLogins, WorkerShared, basic_credentials};
 use broker_cluster::meta::MetaGroup;
 use broker_cluster::threads::{ClientSocket, ListenerId};
 use broker_process::sync::lock;
+use broker_services::audit::{Attempt, Refused, refused};
+use broker_services::http::{
+    ConnectionError, HANDSHAKE_TIMEOUT, OPEN_HEAD_TIMEOUT, RequestPermits, requests,
+};
 use broker_tls::TlsStore;
 
 /// Connections of all such listeners. The oldest is closed for a newer one.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use broker_config::{Bind, Listener};
 use rustix::io::Errno;
-use socket2::{Domain, Protocol, SockAddr, Socket, Type};
+use socket2::{Domain, SockAddr, Socket, Type};
 use tokio::sync::mpsc;
 
 use super::acceptor::Acceptor;
@@ -168,16 +168,9 @@ fn bind(place: &Bind) -> io::Result<(Socket, Bind)> {
     }
 }
 
-/// A bound socket that does not listen yet, and its address.
-pub(crate) fn bind_tcp(address: SocketAddr) -> io::Result<(Socket, Bind)> {
-    let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
-    if address.is_ipv6() {
-        // The unspecified address stands for IPv4 too, whatever the system's default is.
-        socket.set_only_v6(false)?;
-    }
-    socket.set_reuse_address(true)?;
-    socket.set_nonblocking(true)?;
-    socket.bind(&SockAddr::from(address))?;
+/// Binds a socket without listening on it, and returns its actual address.
+pub(super) fn bind_tcp(address: SocketAddr) -> io::Result<(Socket, Bind)> {
+    let socket = broker_services::network::bind_tcp(address)?;
     let actual = socket.local_addr()?.as_socket().unwrap_or(address);
     Ok((socket, Bind::Tcp(actual)))
 }

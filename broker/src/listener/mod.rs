@@ -10,7 +10,6 @@ mod in_memory;
 mod rate;
 
 pub use accept::run;
-pub(crate) use bound::bind_tcp;
 pub use bound::{BindError, BoundListener};
 pub use in_memory::{Clients, Entrance};
 pub use rate::TokenBucket;

@@ -7,8 +7,8 @@ use broker_config::Config;
 use futures::FutureExt as _;
 
 use super::{Broker, Facts, StartError, Watch};
-use crate::admin::{self, AdminParts};
-use crate::console::ConsolePort;
+use crate::console::{ConsolePort, in_front_of};
+use broker_admin::{self as admin, AdminParts};
 use broker_cluster::threads::{Gate, ListenerCounters};
 
 /// Where the broker answers HTTP.
@@ -30,16 +30,13 @@ pub(super) async fn start(
     console: Option<ConsolePort>,
 ) -> Result<Addresses, StartError> {
     let (tasks, context) = (&mut broker.tasks, admin::context(parts));
-    tasks.spawn(admin::disconnect_for(context.clone()).boxed());
-    if context.history.is_on() {
-        tasks.spawn(Arc::clone(&context.history).run().boxed());
-    }
+    admin::start_tasks(tasks, &context);
     let console = console.map(|port| port.start(tasks, config, context.clone())).transpose()?;
     console.into_iter().for_each(|address| context.console_listens_at(address));
     let mut addresses = Addresses { console, ..Addresses::default() };
     let bound = |what, address| move |source| StartError::Bind { what, address, source };
     if let Some(cluster) = &config.cluster {
-        let started = admin::start(tasks, cluster.admin_listen, context).await;
+        let started = admin::start(tasks, cluster.admin_listen, context, in_front_of).await;
         addresses.api = Some(started.map_err(bound("admin.listen", cluster.admin_listen))?);
         return Ok(addresses);
     }
@@ -82,7 +79,7 @@ pub(super) fn parts(
         turns: Arc::clone(&broker.cluster.turns),
         workers: broker.workers.handles(),
         logins: broker.workers.logins(),
-        http: Arc::clone(&broker.workers.http),
+        http: Arc::clone(&broker.workers.http.counters),
         integrations: broker.integrations.clone(),
         schemas: broker.workers.schemas.clone(),
         extensions: broker.workers.extensions.clone(),

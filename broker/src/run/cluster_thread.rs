@@ -10,15 +10,16 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::StartError;
 use super::config::{command_bytes_max, discovery, durable_sessions, feature_level_max, retained};
-use super::turns::{Turns, measured_runtime};
-use crate::totals::Totals;
+use super::turns::measured_runtime;
 use broker_cluster::hub::{Hub, HubParts};
 use broker_cluster::meta::{MetaConfig, MetaGroup, MetaTiming};
 use broker_cluster::node_identity::Identity;
 use broker_cluster::storage::DataDirectory;
 use broker_cluster::threads::{Clock, GateHandle, ToHub, WorkerHandle};
 use broker_cluster::{LinkTiming, Links, LinksConfig, Speaks};
+use broker_process::latency::Turns;
 use broker_process::vital;
+use broker_services::totals::Totals;
 use broker_tls::TlsStore;
 
 /// What the thread needs.

@@ -116,7 +116,7 @@ pub fn load(path: &Path) -> Result<LoadedConfig, LoadError> {
         .map_err(|source| LoadError::Parse { path: path.to_owned(), source })?;
     let warnings = super::schema_files::read(&mut config.integrations.schemas)
         .map_err(|error| LoadError::Rule { path: path.to_owned(), error })?;
-    crate::extensions::files::read(&mut config.integrations.extensions)
+    broker_kinds::extensions::files::read(&mut config.integrations.extensions)
         .map_err(|error| LoadError::Rule { path: path.to_owned(), error })?;
     super::pipelines::check(&config, path)?;
     Ok(LoadedConfig {

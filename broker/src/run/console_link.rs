@@ -12,8 +12,8 @@ use tokio::net::UnixStream;
 use tokio::time::{Duration, timeout};
 
 use super::{LoadError, load, load_mosquitto};
-use crate::admin::socket_path;
 use crate::args::{LinkArgs, MosquittoArgs};
+use broker_admin::socket_path;
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
 const ANSWER_BYTES_MAX: usize = 64 * 1024;

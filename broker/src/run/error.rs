@@ -5,10 +5,10 @@ use std::path::PathBuf;
 
 use super::{AloneError, LoadError, RightsError};
 use crate::listener::BindError;
-use crate::login::LoginError;
 use broker_cluster::meta::MetaError;
 use broker_cluster::node_identity::IdentityError;
 use broker_cluster::storage::DataDirectoryError;
+use broker_services::login::LoginError;
 use broker_tls::TlsError;
 
 /// Why the broker did not start.
@@ -77,7 +77,7 @@ pub enum StartError {
     #[error("load the files of [enrolment]")]
     Enrolment {
         /// Why.
-        source: crate::enrolment::EnrolmentFileError,
+        source: broker_services::enrolment::EnrolmentFileError,
     },
     /// A listener's port can't be had.
     #[error("open a listener")]

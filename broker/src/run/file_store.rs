@@ -17,11 +17,11 @@ use tokio::sync::Mutex;
 
 use super::AloneError;
 use super::policy_files::PolicyFiles;
-use crate::admin::{FileTerms, Refusal, RightsFiles};
 use crate::control::{Document, Store, unconfirmed};
-use crate::forwarding::Integrations;
+use broker_admin::{FileTerms, Refusal, RightsFiles};
 use broker_cluster::meta::MetaGroup;
 use broker_cluster::records::{Edited, Records, RecordsError};
+use broker_kinds::integrations::Integrations;
 use broker_process::telemetry::Chain;
 
 /// A clone shares the files.

@@ -34,7 +34,7 @@ mod scram_line;
 mod stop;
 mod sys;
 mod systemd;
-pub(crate) mod turns;
+mod turns;
 mod workers;
 
 use std::sync::Arc;
@@ -46,8 +46,6 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use crate::args::RunArgs;
-use crate::enrolment::Endpoint;
-use crate::forwarding::Integrations;
 use crate::http_api::HttpApi;
 use crate::listener::{self, BoundListener, Clients, Entrance};
 use crate::shutdown::{Request, Signals};
@@ -57,7 +55,9 @@ use broker_cluster::storage::count_set_aside;
 use broker_cluster::threads::{
     Admission, Clock, Gate, GateHandle, HUB_QUEUE_MESSAGES_MAX, MemoryCounters, WorkerHandle,
 };
+use broker_kinds::integrations::Integrations;
 use broker_process::telemetry::{self, Chain};
+use broker_services::enrolment::Endpoint;
 use broker_tls::TlsStore;
 
 use cluster_thread::{Cluster, ClusterParts};
@@ -256,7 +256,8 @@ async fn serve(
 
 fn enrol(broker: &mut Broker, endpoint: Endpoint, gate: &Gate) -> Result<(), StartError> {
     let records = Records::new(broker.cluster.meta.clone());
-    endpoint.start(&mut broker.tasks, &broker.tls, gate, Some(records)).map(drop)
+    let started = endpoint.start(&mut broker.tasks, &broker.tls, gate, Some(records));
+    started.map(drop).map_err(|source| StartError::Thread { name: "enrolment", source })
 }
 
 /// Starts the threads. The receiver closes once every listener listens; in a cluster at once, since it
@@ -312,13 +313,13 @@ async fn start(prepared: Prepared) -> Result<(Broker, mpsc::Receiver<()>), Start
     broker.tasks.spawn(broker_tls::watch(Arc::clone(&broker.tls)).boxed());
     broker_tls::start_revocation_checks(&mut broker.tasks, &broker.tls, &config.data_dir);
     let only_logs = config.cluster.is_none() && config.console.listen.is_none();
-    broker.tasks.spawn(crate::audit::run(broker.cluster.meta.clone(), only_logs).boxed());
+    broker.tasks.spawn(broker_services::audit::run(broker.cluster.meta.clone(), only_logs).boxed());
     control::start(&broker, &config, commands)?;
     prepared.enrolment.map(|endpoint| enrol(&mut broker, endpoint, &gate)).transpose()?;
     watch.start(&mut broker);
     if config.cluster.is_some() {
         let Cluster { totals, links, .. } = &broker.cluster;
-        broker.tasks.spawn(crate::totals::run(totals.clone(), links.clone()).boxed());
+        broker.tasks.spawn(broker_services::totals::run(totals.clone(), links.clone()).boxed());
     }
     sys::start(&mut broker, &config, sys_tree, version, started, accepted);
     let is_alone = config.cluster.is_none();

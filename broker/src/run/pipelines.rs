@@ -8,10 +8,10 @@ use futures::FutureExt as _;
 use tokio::task::JoinSet;
 
 use super::{Cluster, LoadError, Workers};
-use crate::forwarding::{Integrations, Site};
 use broker_cluster::Links;
 use broker_cluster::feeds::Feeds;
 use broker_cluster::threads::{Clock, Gate};
+use broker_kinds::integrations::{Integrations, Site};
 
 /// Checks a file's SQL and templates, and that this build has the drivers. It connects to nothing.
 pub(super) fn check(config: &Config, path: &Path) -> Result<(), LoadError> {
@@ -53,7 +53,7 @@ pub(super) fn start(
         .checking_retained_source(config.retained.check_source)
         .with_gates(extensions.after(schemas.gates(meta), meta));
     tasks.spawn(feeds.clone().judge_due().boxed());
-    tasks.spawn(extensions.clone().follow(crate::extensions::Site {
+    tasks.spawn(extensions.clone().follow(broker_kinds::extensions::Site {
         config: Arc::clone(config),
         name: links.name().to_owned(),
         workers: workers.count(),

@@ -16,12 +16,12 @@ use super::policy_files::PolicyFiles;
 use super::rights::Rights;
 use super::{Facts, LoadedConfig, StartError, Watch, config, earlier_data, memory, mend};
 use crate::console::ConsolePort;
-use crate::enrolment::Endpoint;
 use crate::listener::{BindError, BoundListener, Clients};
 use broker_cluster::node_identity::Identity;
 use broker_cluster::storage::{DataDirectory, DataDirectoryError};
 use broker_cluster::threads::ListenerId;
 use broker_process::telemetry::Chain;
+use broker_services::enrolment::{Endpoint, EndpointError};
 use broker_tls::{TlsFiles, TlsStore};
 
 /// How long a process that has just been ended may go on holding the data directory or a port.
@@ -98,7 +98,7 @@ pub(super) async fn prepare(
         };
         listeners.push(patiently(bind).await?);
     }
-    let enrolment = patiently(|| Endpoint::open(&config, &tls)).await?;
+    let enrolment = patiently(|| Endpoint::open(&config, &tls).map_err(enrolment_error)).await?;
     let console = patiently(|| ConsolePort::open(&config)).await?;
     let mut pid_file = None;
     if let Some(user) = rights.user() {
@@ -139,6 +139,15 @@ async fn patiently<T>(mut attempt: impl FnMut() -> Result<T, StartError>) -> Res
                 tokio::time::sleep(PAUSE).await;
             }
             result => return result,
+        }
+    }
+}
+
+fn enrolment_error(error: EndpointError) -> StartError {
+    match error {
+        EndpointError::Files(source) => StartError::Enrolment { source },
+        EndpointError::Bind(address, source) => {
+            StartError::Bind { what: "enrolment.listen", address, source }
         }
     }
 }

@@ -8,9 +8,9 @@ use broker_config::{Config, Integrations, Listener, PolicyPaths};
 use super::policy_files::PolicyFiles;
 use super::{Broker, load_for, schema_files};
 use crate::args::RunArgs;
-use crate::forwarding::STACK_BYTES;
-use crate::side_thread::aside;
 use broker_cluster::threads::ToWorker;
+use broker_kinds::integrations::STACK_BYTES;
+use broker_process::blocking::aside;
 use broker_process::telemetry::{self, Chain};
 
 /// Where the configuration comes from, and what it said at the start.

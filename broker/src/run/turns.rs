@@ -7,7 +7,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use broker_process::latency::Latency;
+use broker_process::latency::Turns;
 use broker_process::sync::lock;
 use rustix::time::{ClockId, clock_gettime};
 use tokio::runtime::{Builder, Runtime};
@@ -23,15 +23,6 @@ const PAUSE_DIVISOR: u32 = 10;
 const LOAD_BUSY: Duration = Duration::from_millis(2);
 /// Reading the CPU clock is a system call, so it happens at most once in this time.
 const CPU_READ_INTERVAL: Duration = Duration::from_millis(1);
-
-/// The lengths of all turns since the start.
-#[derive(Debug, Default)]
-pub(crate) struct Turns {
-    /// By the wall clock.
-    pub(crate) wall: Latency,
-    /// By the thread's own CPU time, which leaves out waits for a core or a disk.
-    pub(crate) cpu: Latency,
-}
 
 /// Builds a runtime for the calling thread, whose turns count in `turns`.
 pub(super) fn measured_runtime(turns: Arc<Turns>) -> std::io::Result<Runtime> {

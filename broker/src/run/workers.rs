@@ -11,12 +11,12 @@ use tokio::sync::mpsc;
 
 use super::StartError;
 use super::config::engine;
-use crate::login::{Logins, PasswordPool};
-use crate::schemas::InForce;
 use crate::worker::{self, WorkerShared};
 use broker_cluster::meta::MetaGroup;
 use broker_cluster::threads::{Clock, ToHub, ToWorker, WorkerHandle};
+use broker_kinds::schemas::InForce;
 use broker_process::vital::{self, panic_message};
+use broker_services::login::{Logins, PasswordPool};
 use broker_tls::TlsStore;
 
 /// Threads that verify costly passwords: two can't starve the workers of a small machine.
@@ -85,7 +85,7 @@ pub(super) struct Workers {
     logins: Arc<Logins>,
     pub(super) http: Arc<worker::HttpShared>,
     pub(super) schemas: InForce,
-    pub(super) extensions: crate::extensions::InForce,
+    pub(super) extensions: broker_kinds::extensions::InForce,
     /// Closed when the hub has ended.
     hub: mpsc::Sender<ToHub>,
 }

@@ -14,9 +14,9 @@ use std::time::Duration;
 use broker_core::engine::{Counters, SysValue};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use crate::totals::Totals;
 use broker_cluster::meta::MetaGroup;
 use broker_cluster::threads::{ListenerCounters, ToWorker, WorkerHandle};
+use broker_services::totals::Totals;
 
 pub use source::SysTree;
 use values::{ClusterReading, Reading, Values};

@@ -8,7 +8,7 @@ use broker_core::durable_sessions::SessionTotals;
 use broker_core::engine::{Counters, SysValue};
 
 use super::load::{Load, SPANS};
-use crate::totals::ClusterTotals;
+use broker_services::totals::ClusterTotals;
 
 /// What the cluster is and does at one moment.
 #[derive(Debug, Clone, Copy, Default)]
@@ -224,7 +224,7 @@ mod tests {
     use broker_core::durable_sessions::AwayTotals;
 
     use super::*;
-    use crate::totals::NodeTotals;
+    use broker_services::totals::NodeTotals;
 
     const INTERVAL: Duration = Duration::from_secs(10);
 

@@ -9,8 +9,8 @@ use broker_core::types::{ClientId, ProtocolVersion};
 use broker_policy::Action;
 use broker_policy::realm::name_of;
 
-use crate::audit::{self, Attempt, Refused};
 use broker_process::telemetry::LineLimit;
+use broker_services::audit::{self, Attempt, Refused};
 
 static REFUSED: LineLimit = LineLimit::new("more clients were refused");
 static READERS: LineLimit = LineLimit::new("more clients had trouble with a stream");

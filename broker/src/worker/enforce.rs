@@ -8,9 +8,9 @@ use broker_policy::Policy;
 use tokio::sync::mpsc;
 
 use super::state::Worker;
-use crate::extensions::Loaded;
-use crate::schemas::Compiled;
 use broker_cluster::threads::ToHub;
+use broker_kinds::extensions::Loaded;
+use broker_kinds::schemas::Compiled;
 
 /// Rulings that wait for the worker, which takes them in one turn. Further calls wait for room.
 const RULINGS_MAX: usize = 256;

@@ -23,7 +23,7 @@ use super::authentication::{Decision, Proofs, is_for_extensions};
 use super::refused::QUOTA_USED;
 use super::socket::{Phase, Socket};
 use super::state::Worker;
-use crate::extensions::{Conclusion, Outcome, refusal};
+use broker_kinds::extensions::{Conclusion, Outcome, refusal};
 
 /// A client's next Authentication Data go here.
 type NextStep = oneshot::Sender<Box<[u8]>>;

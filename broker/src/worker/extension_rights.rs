@@ -14,7 +14,7 @@ use super::extension_login::{Admitted, Refusal};
 use super::outside_topics::QUESTIONS_MAX;
 use super::socket::Socket;
 use super::state::Worker;
-use crate::extensions::Outcome;
+use broker_kinds::extensions::Outcome;
 
 /// How long an answer holds that names no lifetime.
 const LIFETIME_SECONDS: u32 = 60;

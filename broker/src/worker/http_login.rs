@@ -12,9 +12,9 @@ use zeroize::Zeroizing;
 
 use super::WorkerShared;
 use super::authentication::{Decision, Proofs, decide, is_for_password_sources, without_token};
-use crate::login::{Login, Logins, PasswordPool};
 use broker_cluster::meta::MetaGroup;
 use broker_cluster::threads::ListenerId;
+use broker_services::login::{Login, Logins, PasswordPool};
 
 /// What a request shows in `Authorization`.
 pub(crate) struct Credentials {

@@ -57,11 +57,10 @@ use broker_policy::Policy;
 use tokio::runtime::{Builder, LocalOptions};
 use tokio::sync::mpsc;
 
-use crate::login::{Logins, PasswordPool};
 use broker_cluster::threads::{Clock, ControlQueue, ToHub, ToWorker, WorkerHandle};
+use broker_services::login::{Logins, PasswordPool};
 use broker_tls::TlsStore;
 
-pub(crate) use drain::Portions;
 pub use http::HttpShared;
 pub(crate) use http::basic_credentials;
 pub(crate) use http_login::{Credentials, HttpLogins};
@@ -92,9 +91,9 @@ pub struct WorkerShared {
     /// The rights to enforce until the hub sends others.
     pub policy: Arc<Policy>,
     /// The schemas to check messages by.
-    pub schemas: crate::schemas::InForce,
+    pub schemas: broker_kinds::schemas::InForce,
     /// The extensions to ask.
-    pub extensions: crate::extensions::InForce,
+    pub extensions: broker_kinds::extensions::InForce,
     /// The retained messages.
     pub retained: Arc<dyn RetainedSource>,
     /// The durable sessions; `None` where sessions live in the workers' memory alone.

@@ -12,8 +12,8 @@ use super::authentication::Decision;
 use super::outside_topics::Topics;
 use super::socket::{Phase, Socket};
 use super::state::Worker;
-use crate::login::Login;
 use broker_process::telemetry::LineLimit;
+use broker_services::login::Login;
 
 static ENDED: LineLimit = LineLimit::new("more logins have ended");
 

@@ -14,8 +14,8 @@ use tokio::sync::mpsc::{self, Receiver, Sender};
 
 use super::socket::Socket;
 use super::state::Worker;
-use crate::login::{Login, TopicChecks};
 use broker_cluster::threads::ListenerId;
+use broker_services::login::{Login, TopicChecks};
 
 /// The engine has one open question for each direction of a connection, so the queue is never full.
 pub(super) const QUESTIONS_MAX: usize = 2;

@@ -110,7 +110,7 @@ fn operations(document: &Value) -> Vec<(Option<AdminRole>, String, String)> {
 
 #[test]
 fn the_openapi_document_has_every_path_and_the_roles_that_the_manual_names() {
-    let operations = operations(&broker::admin::openapi());
+    let operations = operations(&broker_admin::openapi());
     let texts = include_str!("../../shared/admin-api/src/path.rs").split('"');
     for path in texts.filter(|text| text.starts_with("/v1/")) {
         let is_listed = operations.iter().any(|route| route.2.trim_end_matches("/N") == path);
@@ -126,7 +126,7 @@ fn the_openapi_document_has_every_path_and_the_roles_that_the_manual_names() {
 fn every_operation_of_the_openapi_document_exists_and_needs_its_role() {
     let broker = &with_roles(Broker::cluster(1))[0];
     let document: Value = serde_json::from_str(&broker.call("GET", path::OPENAPI, "").1).unwrap();
-    assert_eq!(document, broker::admin::openapi());
+    assert_eq!(document, broker_admin::openapi());
     let tokens = AdminRole::ALL.map(|role| (role, token(broker, role.as_str(), role)));
     let exists = |code, answer: &str| match code {
         404 => !answer.contains("no such path"),
@@ -261,7 +261,7 @@ fn viewers_keep_no_administrator_out_and_strangers_no_viewer() {
             caller.gets(path, 200, "");
             caller
         };
-        (0..=broker::admin::ADMIN_CONNECTIONS_MAX).map(one).collect()
+        (0..=broker_admin::ADMIN_CONNECTIONS_MAX).map(one).collect()
     };
     let mut viewers = crowd(path::WHOAMI, &|| Caller::ada(broker, Viewer));
     let _strangers = crowd(path::HEALTHZ, &|| Caller::stranger(broker));

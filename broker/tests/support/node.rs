@@ -5,7 +5,6 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 
 use broker::listener::{self, BoundListener};
-use broker::login::PasswordPool;
 use broker::worker::{self, WorkerShared};
 use broker_cluster::threads::{
     Admission, AdmissionLimits, Clock, Gate, GateHandle, GateState, HUB_QUEUE_MESSAGES_MAX,
@@ -17,6 +16,7 @@ use broker_core::cluster_state::RetainedStore;
 use broker_core::engine::EngineConfig;
 use broker_core::retained::RetainedSource;
 use broker_policy::{Acl, AclType, Client, PasswordHash, Policy, Record, Role, RoleAssignment};
+use broker_services::login::PasswordPool;
 use broker_tls::{TlsFiles, TlsStore};
 use test_servers::Pki;
 use tokio::runtime::Runtime;

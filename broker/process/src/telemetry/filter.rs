@@ -37,7 +37,10 @@ fn directives(text: &str) -> String {
 /// The directive, and its twin for a module that is in a crate of its own: `broker::tls` means `broker_tls`.
 fn with_crate(directive: &str) -> String {
     let Some(module) = directive.strip_prefix("broker::") else { return directive.to_owned() };
-    format!("{directive},broker_{module},broker_cluster::{module},broker_process::{module}")
+    let module = module.replacen("forwarding", "integrations", 1);
+    let moved = ["cluster", "process", "services", "kinds", "admin"]
+        .map(|name| format!(",broker_{name}::{module}"));
+    format!("{directive},broker_{module}{}", moved.concat())
 }
 
 fn own(level: &str) -> String {
@@ -54,7 +57,18 @@ mod tests {
         assert_eq!(directives("debug"), own);
         assert_eq!(directives("debug, openraft=info"), format!("{own},openraft=info"));
         assert_eq!(directives("openraft"), "openraft");
-        assert!(directives("broker::tls::crl=debug").contains(",broker_tls::crl=debug,"));
+        for (old, new) in [
+            ("tls::crl", "tls::crl"),
+            ("admin", "admin"),
+            ("history", "admin::history"),
+            ("login", "services::login"),
+            ("forwarding::rule", "kinds::integrations::rule"),
+        ] {
+            assert!(
+                directives(&format!("broker::{old}=debug"))
+                    .contains(&format!(",broker_{new}=debug"))
+            );
+        }
         assert_eq!(of(LogLevel::Debug, None).0.to_string().matches("debug").count(), 2);
         assert_eq!(of(LogLevel::Debug, Some("")).0.to_string().matches("debug").count(), 2);
         let (filter, misspelt) = of(LogLevel::Debug, Some("openraft=loud"));

@@ -1,6 +1,6 @@
 //! What the HTTP connections of all workers share: users' quotas, the memory for bodies, and counters.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 
@@ -10,6 +10,7 @@ use broker_core::types::Millis;
 
 use super::answer::Answer;
 use broker_process::sync::lock;
+use broker_services::http::PublishCounters;
 
 /// The bytes of all large bodies. A user gets more while it holds less than is free.
 const BODY_BYTES_MAX: usize = 64 << 20;
@@ -30,8 +31,7 @@ pub(super) struct Account {
 pub struct HttpShared {
     meters: Mutex<Meters>,
     bodies: Mutex<Bodies>,
-    requests: Mutex<BTreeMap<StatusCode, u64>>,
-    messages: Mutex<BTreeMap<&'static str, u64>>,
+    pub(crate) counters: Arc<PublishCounters>,
 }
 
 /// A meter comes to rest within half a minute, which bounds their number.
@@ -92,11 +92,11 @@ impl HttpShared {
     }
 
     pub(super) fn count_request(&self, status: StatusCode) {
-        *lock(&self.requests).entry(status).or_default() += 1;
+        *lock(&self.counters.requests).entry(status).or_default() += 1;
     }
 
     pub(super) fn count_messages(&self, answers: &[Answer]) {
-        let mut counts = lock(&self.messages);
+        let mut counts = lock(&self.counters.messages);
         for answer in answers {
             let result = match answer.status.is_success() {
                 true if answer.is_repeated => "repeated",
@@ -105,16 +105,6 @@ impl HttpShared {
             };
             *counts.entry(result).or_default() += 1;
         }
-    }
-
-    /// The answered requests, by status.
-    pub(crate) fn requests(&self) -> BTreeMap<StatusCode, u64> {
-        lock(&self.requests).clone()
-    }
-
-    /// Their messages, by result.
-    pub(crate) fn messages(&self) -> Vec<(&'static str, u64)> {
-        lock(&self.messages).clone().into_iter().collect()
     }
 }
 

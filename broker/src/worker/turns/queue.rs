@@ -8,7 +8,7 @@ use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 
-use crate::network::network_of;
+use broker_services::network::network_of;
 
 /// Waiting handshakes of one worker, beyond which an address that has its share gets no more places.
 pub(super) const WAITING_MAX: usize = 16_384;

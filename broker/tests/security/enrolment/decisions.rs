@@ -3,8 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::enrolment::{Applicant, Grant, Now, Operation, Refusal, Registrar, Shown, Tokens};
 use broker_config::{Config, EnrolmentLimits};
+use broker_services::enrolment::{
+    Applicant, Grant, Now, Operation, Refusal, Registrar, Shown, Tokens,
+};
 
 const TOKENS: &str =
     "token-for-anybody name=*\ntoken-for-a-while name=pump-* expires=1970-01-01T00:01:40Z\n";

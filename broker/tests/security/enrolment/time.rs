@@ -3,9 +3,9 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use broker::enrolment::Endpoint;
 use broker_cluster::threads::{GateHandle, GateState};
 use broker_config::Config;
+use broker_services::enrolment::Endpoint;
 use broker_tls::{TlsFiles, TlsStore};
 use test_kit::Openssl;
 use test_kit::certificates::{ALWAYS, HOUR, Leaf, params, tls_client};

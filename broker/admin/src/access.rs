@@ -1,0 +1,147 @@
+//! Explains the policy's decision about a user and a topic, and lists a client's rights.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::{Extension, Json};
+use broker_admin_api::AdminRole::Viewer;
+use broker_admin_api::{
+    AccessAction, AccessDecision, AccessRequest, EffectiveRequest, EffectiveRights,
+    OutsideIdentity, Reason, path,
+};
+use broker_core::topic::{LEVELS_MAX, TopicFilter, TopicName};
+use broker_logins::{Identity, Question, User};
+use broker_policy::outside::OutsideUser;
+use broker_policy::{Action, Because, Explanation, Policy, RecordKey};
+use broker_records::Actor;
+
+use super::AdminContext;
+use super::messages::{listener, on_any_worker};
+use super::refusal::Refusal;
+use super::rights::with_view;
+use super::route::{Answer, Body, Route, post};
+use broker_services::login::Logins;
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        post(Viewer, path::POLICY_EXPLAIN, explain, "The rule that allows or denies an action."),
+        post(Viewer, path::RIGHTS_EFFECTIVE, effective, "All ACLs of a client, in their order."),
+    ]
+}
+
+async fn explain(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+    body: Body<AccessRequest>,
+) -> Answer<AccessDecision<Explanation>> {
+    let Json(AccessRequest { username, client_id, action, topic, assume }) = body?;
+    let as_name = || TopicName::parse(&topic, LEVELS_MAX).err();
+    let as_filter = || TopicFilter::parse(&topic, LEVELS_MAX).err();
+    let (action, problem) = match action {
+        AccessAction::Publish => (Action::Publish, as_name()),
+        AccessAction::Receive => (Action::Receive, as_name()),
+        AccessAction::Subscribe => (Action::Subscribe, as_filter()),
+        AccessAction::Unsubscribe => (Action::Unsubscribe, as_filter()),
+        AccessAction::Replay => (Action::Replay, as_filter()),
+    };
+    if let Some(problem) = problem {
+        return Err(Refusal::new(Reason::InvalidField, format!("the topic is invalid: {problem}")));
+    }
+    let policy = context.records.current();
+    let Login { username, refusal, identity } =
+        login(&context, &policy, username, &client_id, assume).await?;
+    // Listeners differ only by their mount points, and finding the client's asks every broker.
+    let listener = match context.config.listeners.iter().any(|it| it.mqtt.mount_point.is_some()) {
+        true => listener(&context, &actor, None, &client_id).await?.0,
+        false => 0,
+    };
+    let (client, text) = (policy.authorizer(username.as_deref(), &client_id), topic.clone());
+    let decided = on_any_worker(&context, move |engine, _, _| {
+        engine.explain_access(&client, listener, action, &text)
+    });
+    let (real, explanation) =
+        decided.await?.map_err(|why| Refusal::new(Reason::InvalidField, why.to_string()))?;
+    let source = match &explanation.because {
+        Because::Acl { role, .. } | Because::WildcardSubscription { role } => {
+            let key = RecordKey::role(role);
+            with_view(&context, move |view| Ok(view.source(&key))).await?
+        }
+        _ => None,
+    };
+    let (revision, mut sentence) = (policy.revision().to_string(), explanation.to_string());
+    if real != topic {
+        sentence += &format!("; the topic resolves to {real}");
+    }
+    Ok(Json(AccessDecision { revision, refusal, explanation, identity, sentence, source }))
+}
+
+async fn effective(
+    State(context): State<AdminContext>,
+    body: Body<EffectiveRequest>,
+) -> Answer<EffectiveRights> {
+    let Json(EffectiveRequest { username, client_id }) = body?;
+    let Login { username, refusal, identity } =
+        login(&context, &context.records.current(), username, &client_id, None).await?;
+    let rights = with_view(&context, move |view| Ok(view.effective(username.as_deref()))).await?;
+    Ok(Json(EffectiveRights { refusal, identity, ..rights }))
+}
+
+/// What a client's login would lead to, credentials aside.
+pub(super) struct Login {
+    /// The name that the policy knows it by.
+    pub(super) username: Option<String>,
+    pub(super) refusal: Option<String>,
+    identity: Option<OutsideIdentity>,
+}
+
+pub(super) async fn login(
+    context: &AdminContext,
+    policy: &Policy,
+    username: Option<String>,
+    client_id: &str,
+    assume: Option<OutsideIdentity>,
+) -> Result<Login, Refusal> {
+    // The lists show the users of a listener's own files by their stored names, which hold NUL.
+    if username.as_ref().is_some_and(|name| name.contains('\0') && policy.client(name).is_none()) {
+        return Err(Refusal::new(Reason::InvalidField, "the username must not hold NUL"));
+    }
+    let outside = match (username.as_deref(), assume) {
+        (name, Some(assume)) => Ok(assumed(&context.logins, name.unwrap_or_default(), assume)?),
+        (Some(name), None) if !name.is_empty() && policy.client(name).is_none() => {
+            let question = Question {
+                username: name.to_owned(),
+                client_id: client_id.to_owned(),
+                ..Question::default()
+            };
+            context.logins.look_up(&question).await
+        }
+        _ => Err(None),
+    };
+    let username = outside.as_deref().ok().or(username.as_deref());
+    let (refusal, identity) = match outside {
+        Err(Some((reason, source))) => (Some(reason), Some((source.to_owned(), Vec::new()))),
+        _ => {
+            let user = username.and_then(OutsideUser::of);
+            (policy.admits(username, client_id).err(), user.map(|user| (user.source, user.groups)))
+        }
+    };
+    Ok(Login {
+        username: username.map(str::to_owned),
+        refusal: refusal.map(|reason| reason.to_string()),
+        identity: identity.map(|(source, groups)| OutsideIdentity { source, groups }),
+    })
+}
+
+/// The stored name that the user would have if the source accepted it.
+fn assumed(logins: &Logins, name: &str, assume: OutsideIdentity) -> Result<Arc<str>, Refusal> {
+    let OutsideIdentity { source, groups } = assume;
+    let Some(source) = logins.configs().find(|known| known.name == source) else {
+        let known: Vec<_> = logins.configs().map(|known| &known.name).collect();
+        let message =
+            format!("there is no source of identity {source:?}: the sources are {known:?}");
+        return Err(Refusal::new(Reason::InvalidField, message));
+    };
+    User::new(source, Identity { groups, ..Identity::named(name) }, None)
+        .map(|user| user.stored_name)
+        .map_err(|error| Refusal::new(Reason::InvalidField, error.to_string()))
+}

@@ -1,0 +1,314 @@
+//! Lists, describes and disconnects clients, and deletes their sessions.
+
+use std::num::NonZero;
+use std::thread::available_parallelism;
+
+use axum::extract::State;
+use axum::{Extension, Json};
+use broker_admin_api::AdminRole::{Operator, Viewer};
+use broker_admin_api::{
+    ClientDetail, ClientList, ClientPage, ClientQuery, ClientRequest, DisconnectRequest,
+    Disconnected, FoundClient, Gathered, Reason, SessionDeleted, path,
+};
+use broker_core::durable_sessions::{Operation, SHARDS};
+use broker_process::blocking::spawn_blocking;
+use broker_records::audit::{Note, cut};
+use broker_records::{Actor, Via};
+use futures::future::try_join_all;
+use serde::{Deserialize, Serialize};
+use tokio::sync::{Semaphore, oneshot};
+use tokio::try_join;
+
+use super::peers::{Question, Served, everywhere};
+use super::refusal::Refusal;
+use super::route::{Answer, Body, Route, post};
+use super::{AdminContext, paging};
+use broker_cluster::threads::{Clock, Inspect, Listing, ToWorker, WorkerHandle};
+
+/// Most threads that search the durable sessions, for all requests together.
+const SEARCHERS_MAX: usize = 4;
+static SEARCHERS: Semaphore = Semaphore::const_new(SEARCHERS_MAX);
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        post(Viewer, path::CLIENTS_LIST, list, "A page of this broker's clients."),
+        post(Viewer, path::CLIENTS_DESCRIBE, describe, "One session, as this broker knows it."),
+        post(Operator, path::CLIENTS_DISCONNECT, disconnect, "Ends a connection to this broker."),
+        post(Viewer, path::ALL_CLIENTS_LIST, list_all, "A page of the cluster's clients."),
+        post(Viewer, path::ALL_CLIENTS_DESCRIBE, describe_any, "One session, wherever it is."),
+        post(Operator, path::ALL_CLIENTS_DISCONNECT, disconnect_any, "Ends any connection."),
+        post(Operator, path::CLIENTS_DELETE, delete, "Ends a session and its connection."),
+    ]
+}
+
+pub(super) fn questions() -> Vec<Served> {
+    vec![
+        Served::of::<List>(),
+        Served::of::<Describe>(),
+        Served::of::<Disconnect>(),
+        Served::of::<Delete>(),
+    ]
+}
+
+/// A page of the sessions that a broker's workers have.
+#[derive(Serialize, Deserialize)]
+struct List(ClientQuery);
+
+impl Question for List {
+    const NAME: &'static str = "clients/list";
+    type Part = ClientList;
+
+    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<ClientList, Refusal> {
+        let lists = context.workers.iter().map(|worker| list_of(worker, &self.0));
+        let mut list = merged(&self.0, try_join_all(lists).await?);
+        for client in &mut list.clients {
+            client.broker = Some(context.links.name().to_owned());
+        }
+        Ok(list)
+    }
+}
+
+/// Asks for one step at a time, so that the worker's clients are served in between.
+pub(super) async fn list_of(
+    worker: &WorkerHandle,
+    query: &ClientQuery,
+) -> Result<ClientList, Refusal> {
+    let mut listing = Box::new(Listing { page: ClientPage::owning(query.clone()), next: Some(0) });
+    while listing.next.is_some() {
+        listing = ask(worker, |reply| Inspect::List(listing, reply)).await?;
+    }
+    Ok(listing.page.finish())
+}
+
+/// The durable sessions without a connection. Every broker has all of them, so only one is asked.
+async fn list_offline(context: &AdminContext, query: &ClientQuery) -> Result<ClientList, Refusal> {
+    if !query.offline_durable || query.connected == Some(true) {
+        return Ok(ClientList::default());
+    }
+    let searchers = available_parallelism().map_or(1, NonZero::get).min(SEARCHERS_MAX);
+    let lists = (0..searchers).map(|first| {
+        let (store, mut page) = (context.meta.sessions(), ClientPage::owning(query.clone()));
+        async move {
+            let permit = SEARCHERS.acquire().await;
+            let search = move || {
+                store.list_offline((first..SHARDS).step_by(searchers), &mut page);
+                drop(permit);
+                page.finish()
+            };
+            spawn_blocking(search).await
+        }
+    });
+    Ok(merged(query, try_join_all(lists).await?))
+}
+
+fn merged(query: &ClientQuery, lists: impl IntoIterator<Item = ClientList>) -> ClientList {
+    let mut page = ClientPage::new(query);
+    lists.into_iter().for_each(|list| page.merge(list));
+    page.finish()
+}
+
+fn checked(body: Body<ClientQuery>) -> Result<ClientQuery, Refusal> {
+    let Json(query) = body?;
+    paging::at_most(query.limit, ClientQuery::LIMIT_MAX)?;
+    Ok(query)
+}
+
+async fn list(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+    body: Body<ClientQuery>,
+) -> Answer<ClientList> {
+    let query = checked(body)?;
+    let here = List(query.clone()).answer(&context, &actor);
+    let (here, offline) = try_join!(here, list_offline(&context, &query))?;
+    Ok(Json(merged(&query, [here, offline])))
+}
+
+async fn list_all(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+    body: Body<ClientQuery>,
+) -> Answer<Gathered<ClientList>> {
+    let query = checked(body)?;
+    let parts = everywhere(&context, &actor, List(query.clone()));
+    let (parts, offline) = try_join!(parts, list_offline(&context, &query))?;
+    Ok(Json(parts.joined(|given| merged(&query, given.into_values().chain([offline])))))
+}
+
+/// The session with this Client Identifier, if one of a broker's workers has it.
+#[derive(Serialize, Deserialize)]
+struct Describe(String);
+
+impl Question for Describe {
+    const NAME: &'static str = "clients/describe";
+    type Part = Option<ClientDetail>;
+
+    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, Refusal> {
+        let found = ask_each(context, |reply| Inspect::Describe(self.0.clone(), reply)).await?;
+        let Some(mut here) = connected_first(found) else { return Ok(None) };
+        here.summary.broker = Some(context.links.name().to_owned());
+        if here.summary.durable
+            && let Some(stored) = stored(context, self.0).await?
+        {
+            here.will_topic = here.will_topic.or(stored.will_topic);
+            here.queue = stored.queue;
+        }
+        Ok(Some(here))
+    }
+}
+
+/// A client that moves may be seen twice.
+fn connected_first(found: impl IntoIterator<Item = Option<ClientDetail>>) -> Option<ClientDetail> {
+    found.into_iter().flatten().max_by_key(|detail| detail.summary.connected_at)
+}
+
+/// The durable session, as this broker's copy of the state has it.
+async fn stored(
+    context: &AdminContext,
+    client_id: String,
+) -> Result<Option<ClientDetail>, Refusal> {
+    let (store, policy) = (context.meta.sessions(), context.records.current());
+    Ok(spawn_blocking(move || store.client(&client_id, &policy)).await?)
+}
+
+async fn describe(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+    body: Body<ClientRequest>,
+) -> Answer<Option<ClientDetail>> {
+    let Json(ClientRequest { client_id }) = body?;
+    Ok(Json(match Describe(client_id.clone()).answer(&context, &actor).await? {
+        None => stored(&context, client_id).await?,
+        here => here,
+    }))
+}
+
+async fn describe_any(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+    body: Body<ClientRequest>,
+) -> Answer<Gathered<FoundClient>> {
+    let Json(ClientRequest { client_id }) = body?;
+    let parts = everywhere(&context, &actor, Describe(client_id.clone())).await?;
+    let mut found =
+        parts.joined(|given| FoundClient { client: connected_first(given.into_values()) });
+    if found.answer.client.is_none() {
+        found.answer.client = stored(&context, client_id).await?;
+    }
+    Ok(Json(found))
+}
+
+/// Ends a connection. The broker that has it says so, and writes the audit entry.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Disconnect(pub(super) DisconnectRequest);
+
+impl Question for Disconnect {
+    const NAME: &'static str = "clients/disconnect";
+    type Part = bool;
+
+    async fn answer(self, context: &AdminContext, actor: &Actor) -> Result<bool, Refusal> {
+        let found = ask_each(context, |reply| Inspect::Disconnect(self.0.clone(), reply)).await?;
+        if found.contains(&true) {
+            let client_id = &self.0.client_id;
+            if actor.via == Via::Broker {
+                tracing::info!(?client_id, by = ?actor.name, "an extension disconnected a client");
+            } else {
+                tracing::info!(?client_id, "an administrator disconnected a client");
+            }
+            let detail = format!("disconnected the client {client_id}");
+            broker_services::audit::acted(Note::action(actor.clone(), detail));
+        }
+        Ok(found.contains(&true))
+    }
+}
+
+async fn disconnect(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+    body: Body<DisconnectRequest>,
+) -> Answer<Disconnected> {
+    let Json(request) = body?;
+    Ok(Json(Disconnected { disconnected: Disconnect(request).answer(&context, &actor).await? }))
+}
+
+async fn disconnect_any(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+    body: Body<DisconnectRequest>,
+) -> Answer<Gathered<Disconnected>> {
+    let Json(request) = body?;
+    let parts = everywhere(&context, &actor, Disconnect(request)).await?;
+    Ok(Json(parts.joined(|given| Disconnected { disconnected: given.values().any(|had| *had) })))
+}
+
+/// Ends a client's connection to a broker, and its session in that broker's memory.
+#[derive(Serialize, Deserialize)]
+struct Delete(String);
+
+/// What a broker had of a session.
+#[derive(Serialize, Deserialize)]
+struct Had {
+    in_memory: bool,
+    /// Every broker says it, since the copy of the one that is asked may be behind.
+    durable: bool,
+}
+
+impl Question for Delete {
+    const NAME: &'static str = "clients/delete";
+    type Part = Had;
+
+    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Had, Refusal> {
+        let found = ask_each(context, |reply| Inspect::Delete(self.0.clone(), reply)).await?;
+        let durable = context.meta.sessions().contains(&self.0);
+        Ok(Had { in_memory: found.contains(&true), durable })
+    }
+}
+
+async fn delete(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+    body: Body<ClientRequest>,
+) -> Answer<Gathered<SessionDeleted>> {
+    let Json(ClientRequest { client_id }) = body?;
+    // The task goes on if the caller hangs up, so no deletion lacks its audit entry.
+    let task = tokio::spawn(async move {
+        let parts = everywhere(&context, &actor, Delete(client_id.clone())).await?;
+        let is_durable = parts.given.values().any(|had| had.durable);
+        let deleted = is_durable || parts.given.values().any(|had| had.in_memory);
+        let outcome = if is_durable { discard(&context, &client_id).await } else { Ok(()) };
+        if deleted {
+            // A proposal that has failed may still take effect.
+            let did = if outcome.is_ok() { "deleted" } else { "tried to delete" };
+            let detail = format!("{did} the session of the client {}", cut(&client_id));
+            broker_services::audit::acted(Note::action(actor, detail));
+        }
+        outcome.map(|()| Json(parts.joined(|_| SessionDeleted { deleted })))
+    });
+    task.await?
+}
+
+/// Ends a durable session. A connection that has it by then is closed, also by an older broker.
+async fn discard(context: &AdminContext, client_id: &str) -> Result<(), Refusal> {
+    let mut operation = Vec::new();
+    let _ = Operation::Discard { client_id }.encode(&mut operation);
+    let proposed = context.meta.propose_sessions(Clock::start().now(), operation.into()).await?;
+    context.meta.applied_here(proposed.log_index).await;
+    Ok(())
+}
+
+async fn ask_each<T>(
+    context: &AdminContext,
+    question: impl Fn(oneshot::Sender<T>) -> Inspect,
+) -> Result<Vec<T>, Refusal> {
+    try_join_all(context.workers.iter().map(|worker| ask(worker, &question))).await
+}
+
+pub(super) async fn ask<T>(
+    worker: &WorkerHandle,
+    question: impl FnOnce(oneshot::Sender<T>) -> Inspect,
+) -> Result<T, Refusal> {
+    let (reply, answer) = oneshot::channel();
+    // A worker that has stopped drops the question, and `reply` with it.
+    let _ = worker.inbox.send(ToWorker::Inspect(question(reply))).await;
+    answer.await.map_err(|_| Refusal::new(Reason::Unavailable, "the broker is stopping"))
+}

@@ -1,0 +1,96 @@
+//! A drain, as it is asked for and told of.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::{Extension, Json};
+use broker_admin_api::AdminRole::{Operator, Viewer};
+use broker_admin_api::{DrainRequest, DrainStatus, Reason, path};
+use broker_records::Actor;
+use broker_records::audit::Note;
+
+use super::AdminContext;
+use super::refusal::Refusal;
+use super::route::{Answer, Body, Route, get, post};
+use broker_cluster::hub::Drain;
+use broker_services::audit::acted;
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        get(Viewer, path::DRAIN, status, "The progress of a drain."),
+        post(Operator, path::DRAIN, begin, "Moves all of this broker's clients away."),
+    ]
+}
+
+async fn begin(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+    body: Body<DrainRequest>,
+) -> Answer<DrainStatus> {
+    let Json(request) = body?;
+    check(&request)?;
+    let drain = request.enabled.then(|| Drain {
+        clients_per_second: request.clients_per_second,
+        server_reference: request.server_reference.as_deref().map(Arc::from),
+        requested_by: request.requested_by.as_deref().map(Arc::from),
+    });
+    tracing::info!(
+        draining = request.enabled,
+        clients_per_second = request.clients_per_second,
+        requested_by = request.requested_by,
+        "drain asked for"
+    );
+    // The hub closes the gate and has the workers move their clients.
+    if context.drain.send_replace(drain).is_some() != request.enabled {
+        let deed = if request.enabled { "began" } else { "ended" };
+        acted(Note::action(actor, format!("{deed} a drain of {}", context.links.name())));
+    }
+    Ok(Json(read(&context)))
+}
+
+async fn status(State(context): State<AdminContext>) -> Json<DrainStatus> {
+    Json(read(&context))
+}
+
+/// How far it has come.
+pub(super) fn read(context: &AdminContext) -> DrainStatus {
+    let connections = context.workers.iter().map(|w| w.counters.read().engine.connections).sum();
+    let drain = context.drain.borrow();
+    let Some(drain) = &*drain else {
+        return DrainStatus { connections, ..DrainStatus::default() };
+    };
+    let rate = drain.clients_per_second;
+    DrainStatus {
+        draining: true,
+        connections,
+        clients_per_second: Some(rate),
+        seconds_left: Some(connections.div_ceil(u64::from(rate.max(1)))),
+        server_reference: drain.server_reference.as_deref().map(str::to_owned),
+        requested_by: drain.requested_by.as_deref().map(str::to_owned),
+    }
+}
+
+pub(super) fn check_rate(rate: u32) -> Result<(), Refusal> {
+    let max = DrainRequest::CLIENTS_PER_SECOND_MAX;
+    if (1..=max).contains(&rate) {
+        return Ok(());
+    }
+    Err(Refusal::new(Reason::InvalidField, format!("clients_per_second {rate}: give 1 to {max}")))
+}
+
+fn check(request: &DrainRequest) -> Result<(), Refusal> {
+    let invalid = |message: String| Err(Refusal::new(Reason::InvalidField, message));
+    check_rate(request.clients_per_second)?;
+    for (field, text, bytes_max) in [
+        ("server_reference", &request.server_reference, DrainRequest::SERVER_REFERENCE_BYTES_MAX),
+        ("requested_by", &request.requested_by, DrainRequest::REQUESTED_BY_BYTES_MAX),
+    ] {
+        let Some(text) = text else { continue };
+        if text.is_empty() || text.len() > bytes_max || text.chars().any(char::is_control) {
+            return invalid(format!(
+                "{field}: give 1 to {bytes_max} bytes without control characters, or leave it out"
+            ));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,127 @@
+//! Extensions in the whole cluster, and the clients that they disconnect.
+
+mod describe;
+
+use axum::extract::State;
+use axum::{Extension, Json};
+use broker_admin_api::AdminRole::{Operator, Viewer};
+use broker_admin_api::{
+    DisconnectRequest, ExtensionDetail, ExtensionList, ExtensionRequest, Gathered,
+    IntegrationStatus, Reason, path,
+};
+use broker_extension::ExtensionRecord;
+use broker_process::blocking::spawn_blocking;
+use broker_records::audit::{Note, cut};
+use broker_records::{Actor, RecordKey, Via};
+use serde::{Deserialize, Serialize};
+use tokio::task::JoinSet;
+
+use super::AdminContext;
+use super::caller::Caller;
+use super::clients::Disconnect;
+use super::peers::{Question, Served, everywhere};
+use super::refusal::Refusal;
+use super::rights::with_view;
+use super::route::{Answer, Body, Route, get, post};
+
+pub(super) use describe::at_delivery;
+
+/// Disconnections that are under way. Further ones wait in the extensions' queue.
+const DISCONNECTS_MAX: usize = 8;
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        get(Viewer, path::EXTENSIONS, list, "The extensions, with their counters."),
+        post(Viewer, path::EXTENSION, read, "One extension. An operator also gets its log."),
+    ]
+}
+
+pub(super) fn questions() -> Vec<Served> {
+    vec![Served::of::<Statuses>()]
+}
+
+/// A broker's status of one extension with its log, or of all.
+#[derive(Serialize, Deserialize)]
+struct Statuses {
+    only: Option<String>,
+}
+
+impl Question for Statuses {
+    const NAME: &'static str = "extensions";
+    type Part = Vec<IntegrationStatus>;
+
+    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, Refusal> {
+        let (extensions, meta) = (context.extensions.clone(), context.meta.clone());
+        Ok(spawn_blocking(move || extensions.status(&meta, self.only.as_deref())).await?)
+    }
+}
+
+async fn list(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+) -> Answer<Gathered<ExtensionList>> {
+    let parts = everywhere(&context, &actor, Statuses { only: None }).await?;
+    let (given, silent) = (parts.given, parts.silent);
+    let join = move |view| Ok(ExtensionList { extensions: describe::summaries(&view, &given) });
+    Ok(Json(Gathered { answer: with_view(&context, join).await?, silent }))
+}
+
+/// A log may quote payloads. So a viewer gets none, and the audit has each look at one.
+async fn read(
+    State(context): State<AdminContext>,
+    Extension(caller): Extension<Caller>,
+    body: Body<ExtensionRequest>,
+) -> Answer<Gathered<ExtensionDetail>> {
+    let Json(ExtensionRequest { name, without_log }) = body?;
+    if context.records.current().records().get(&RecordKey::of::<ExtensionRecord>(&name)).is_none() {
+        return Err(missing(&name));
+    }
+    let actor = caller.actor();
+    let parts = everywhere(&context, &actor, Statuses { only: Some(name.clone()) }).await?;
+    let (given, silent) = (parts.given, parts.silent);
+    let join = move |view| describe::detail(&view, &given, &name).ok_or_else(|| missing(&name));
+    let mut answer = with_view(&context, join).await?;
+    answer.is_log_withheld = caller.role < Operator;
+    if answer.is_log_withheld || without_log {
+        answer.summary.tally.log.clear();
+    }
+    if !answer.summary.tally.log.is_empty() {
+        let detail = format!("read the log of the extension {}", answer.summary.name);
+        broker_services::audit::acted(Note::action(actor, detail));
+    }
+    Ok(Json(Gathered { answer, silent }))
+}
+
+fn missing(name: &str) -> Refusal {
+    Refusal::new(Reason::NotFound, format!("there is no extension {:?}", cut(name)))
+}
+
+/// Disconnects the clients that this broker's extensions name, until it is dropped.
+pub(crate) async fn disconnect_for(context: AdminContext) {
+    let mut under_way = JoinSet::new();
+    loop {
+        if under_way.len() >= DISCONNECTS_MAX {
+            under_way.join_next().await;
+        }
+        let (extension, client_id, done) = context.extensions.next_disconnect().await;
+        let context = context.clone();
+        under_way.spawn(async move {
+            disconnect(&context, &extension, client_id).await;
+            drop(done);
+        });
+    }
+}
+
+/// A client of this broker costs the peers nothing.
+async fn disconnect(context: &AdminContext, extension: &str, client_id: String) {
+    let actor = Actor::new(Via::Broker, format!("extension {extension}"));
+    let request = DisconnectRequest { client_id, drop_will: false };
+    if !matches!(Disconnect(request.clone()).answer(context, &actor).await, Ok(false)) {
+        return;
+    }
+    let Ok(parts) = everywhere(context, &actor, Disconnect(request)).await else { return };
+    if let Some(silent) = parts.silent.first().filter(|_| !parts.given.values().any(|had| *had)) {
+        let (broker, reason) = (&silent.broker, &silent.reason);
+        tracing::debug!(%extension, %broker, %reason, "a broker may keep a client connected");
+    }
+}

@@ -1,0 +1,124 @@
+//! Checks the role of every request, before its body is read.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use axum::extract::{Request, State};
+use axum::http::HeaderMap;
+use axum::http::header::AUTHORIZATION;
+use axum::middleware::Next;
+use axum::response::Response;
+use axum::{Extension, Json};
+use broker_admin_api::{AdminRole, CONSOLE_HEADER, WhoAmI, path};
+use tokio::sync::Notify;
+
+use super::AdminContext;
+use super::caller::{Caller, Certificate, Claim, Denial};
+use super::login::{self, Basis, Source};
+use super::refusal::Refusal;
+use broker_cluster::records::Records;
+use broker_services::audit::{Attempt, Refused, refused};
+
+/// The other end of a connection.
+pub(super) struct Peer {
+    /// `None` on the Unix socket.
+    pub(super) address: Option<IpAddr>,
+    pub(super) proof: Option<Proof>,
+    /// Told when a request is let in.
+    pub(super) is_proven: Notify,
+}
+
+/// What a connection has proved before its first request.
+pub(super) enum Proof {
+    Certificate(Certificate),
+    /// The number of a user who owns the broker's files, or of root.
+    User(u32),
+}
+
+impl Peer {
+    pub(super) fn new(address: Option<IpAddr>, proof: Option<Proof>) -> Arc<Self> {
+        Arc::new(Self { address, proof, is_proven: Notify::new() })
+    }
+
+    /// A proof decides alone. This broker's copy of the records needs no quorum.
+    pub(super) fn claim(&self, records: &Records, authorization: Option<&str>) -> Claim {
+        let (policy, now) = (records.current(), jiff::Timestamp::now().as_second());
+        match &self.proof {
+            Some(Proof::Certificate(certificate)) => certificate.claim(&policy, now),
+            Some(Proof::User(uid)) => {
+                let basis = Basis::new(Source::Connection, i64::MAX);
+                Claim { name: format!("uid:{uid}"), role: Ok(AdminRole::Administrator), basis }
+            }
+            None => Claim::of_header(authorization, &policy, now),
+        }
+    }
+
+    /// A cookie counts where neither the connection nor a known token names the caller. A proxy may
+    /// send an `Authorization` of its own.
+    async fn claim_of(
+        &self,
+        context: &AdminContext,
+        headers: &HeaderMap,
+        is_change: bool,
+    ) -> Claim {
+        let authorization = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
+        let mut claim = self.claim(&context.records, authorization);
+        if self.proof.is_none() && claim.name.is_empty() {
+            return login::claim_of_cookie(context, headers, is_change).await.unwrap_or(claim);
+        }
+        // A browser shows its certificate for any page.
+        if is_change && login::is_foreign(headers) {
+            claim.role = Err(Denial::ForeignPage);
+        }
+        claim
+    }
+}
+
+/// The demand of one route.
+#[derive(Clone)]
+pub(super) struct Guard {
+    pub(super) context: AdminContext,
+    pub(super) needed: AdminRole,
+    /// The audit gets this pattern, since a stranger chooses the text of the real path.
+    pub(super) path: Arc<str>,
+}
+
+/// Gives the handler its [`Caller`] and [`broker_records::Actor`], or refuses and tells the audit.
+pub(super) async fn check(
+    State(guard): State<Guard>,
+    Extension(peer): Extension<Arc<Peer>>,
+    mut request: Request,
+    next: Next,
+) -> Result<Response, Refusal> {
+    let (headers, is_change) = (request.headers(), !request.method().is_safe());
+    let claim = peer.claim_of(&guard.context, headers, is_change).await;
+    let role = claim.at_least(guard.needed).map_err(|denial| {
+        let message = denial.to_string();
+        // The page asks who it is before it offers the login.
+        let is_greeting = denial == Denial::NoProof
+            && &*guard.path == path::WHOAMI
+            && headers.contains_key(CONSOLE_HEADER);
+        if !is_greeting {
+            refused(Refused {
+                attempt: Attempt::AdminApi,
+                name: Some(&claim.name),
+                client_id: None,
+                address: peer.address,
+                target: &format!("{} {}", request.method(), guard.path),
+                reason: &message,
+            });
+        }
+        Refusal::new(denial.reason(), message)
+    })?;
+    peer.is_proven.notify_one();
+    let caller = Caller { name: claim.name, role, address: peer.address, basis: claim.basis };
+    request.extensions_mut().insert(caller.actor());
+    request.extensions_mut().insert(caller);
+    Ok(next.run(request).await)
+}
+
+pub(super) async fn whoami(
+    Extension(Caller { name, role, .. }): Extension<Caller>,
+) -> Json<WhoAmI> {
+    Json(WhoAmI { name, role })
+}

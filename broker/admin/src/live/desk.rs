@@ -1,0 +1,162 @@
+//! The task that owns this broker's live views. It starts with the first poll.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use broker_admin_api::Reason;
+use broker_cluster::threads::{Clock, Inspect, WorkerHandle};
+use broker_core::tap::{Subject, TapSpec};
+use broker_process::blocking::spawn_blocking;
+use broker_records::Actor;
+use broker_records::audit::Note;
+use serde::{Deserialize, Serialize};
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
+
+use super::tree::{Tree, TreePart, TreeQuery};
+use super::views::{Page, Views, Wish};
+use crate::clients::ask;
+use crate::refusal::Refusal;
+
+/// Polls that wait. A further one is refused.
+const POLLS_MAX: usize = 128;
+/// While views exist and nobody polls, their leases are checked this often.
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+
+/// What a poll wants beside its lease.
+pub(super) enum Read {
+    /// Only that. The broker that the caller has reached sends this first, and audits a new view.
+    Nothing,
+    /// The ring from this number on.
+    From(Option<u64>),
+    Tree(TreeQuery),
+}
+
+/// One broker's answer to a poll.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct Part {
+    pub(super) ends_at_ms: u64,
+    pub(super) has_ended: bool,
+    pub(super) page: Page,
+    pub(super) tree: Option<TreePart>,
+}
+
+type Job = (Actor, Wish, Read, oneshot::Sender<Result<Part, Refusal>>);
+
+/// The way to the task.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Desk(Arc<OnceLock<mpsc::Sender<Job>>>);
+
+impl Desk {
+    /// Starts the view or renews its lease, and reads it.
+    pub(super) async fn ask(
+        &self,
+        workers: &Arc<[WorkerHandle]>,
+        actor: &Actor,
+        wish: Wish,
+        read: Read,
+    ) -> Result<Part, Refusal> {
+        let jobs = self.0.get_or_init(|| {
+            let (sender, jobs) = mpsc::channel(POLLS_MAX);
+            let (workers, views) = (Arc::clone(workers), Views::default());
+            tokio::spawn(Clerk { workers, views, tree: None, clock: Clock::start() }.run(jobs));
+            sender
+        });
+        let (reply, answer) = oneshot::channel();
+        let _ = jobs.try_send((actor.clone(), wish, read, reply));
+        answer
+            .await
+            .map_err(|_| Refusal::new(Reason::Overloaded, "too many polls wait: try again"))?
+    }
+}
+
+struct Clerk {
+    workers: Arc<[WorkerHandle]>,
+    views: Views,
+    /// `None` while nobody looks at it.
+    tree: Option<Tree>,
+    clock: Clock,
+}
+
+impl Clerk {
+    async fn run(mut self, mut jobs: mpsc::Receiver<Job>) {
+        loop {
+            let next = match self.views.is_empty() {
+                true => Ok(jobs.recv().await),
+                false => timeout(CHECK_EVERY, jobs.recv()).await,
+            };
+            match next {
+                Ok(Some((actor, wish, read, reply))) => {
+                    let _ = reply.send(self.serve(actor, wish, read).await);
+                }
+                Ok(None) => return,
+                // Only a broker that is stopping fails here.
+                Err(_) => drop(self.collect().await),
+            }
+        }
+    }
+
+    async fn serve(&mut self, actor: Actor, wish: Wish, read: Read) -> Result<Part, Refusal> {
+        let lease = self.views.renew(self.clock.now(), &actor.name, &wish);
+        let lease = lease.map_err(|full| Refusal::new(Reason::Overloaded, full.to_string()))?;
+        let mut part =
+            Part { ends_at_ms: lease.ends_at.0, has_ended: lease.has_ended, ..Part::default() };
+        match read {
+            Read::Nothing if lease.is_new && wish.has_payloads => {
+                broker_services::audit::acted(Note::action(actor, look_at(&wish.subject)));
+            }
+            Read::Nothing => {}
+            Read::From(from) => {
+                self.collect().await?;
+                part.page = self.views.read(lease.number, from);
+            }
+            Read::Tree(query) => {
+                self.collect().await?;
+                part.tree =
+                    self.with_tree(move |tree| tree.read(&query, wish.has_payloads)).await?;
+            }
+        }
+        Ok(part)
+    }
+
+    /// Tells the workers which taps are wanted now, and takes what they have caught.
+    async fn collect(&mut self) -> Result<(), Refusal> {
+        let specs: Arc<[TapSpec]> = self.views.taps(self.clock.now()).into();
+        let (mut catches, mut tallies) = (Vec::new(), Vec::new());
+        for worker in self.workers.iter() {
+            let harvest = ask(worker, |reply| Inspect::Taps(Arc::clone(&specs), reply)).await?;
+            catches.extend(harvest.catches);
+            tallies.extend(harvest.tally);
+        }
+        catches.into_iter().for_each(|(number, catch)| self.views.add(number, catch));
+        let now = self.clock.now();
+        if specs.iter().any(|spec| spec.subject == Subject::AllTopics) {
+            self.tree.get_or_insert_with(|| Tree::new(now));
+            self.with_tree(move |tree| tree.add(now, tallies)).await?;
+        } else if let Some(tree) = self.tree.take() {
+            tokio::task::spawn_blocking(move || drop(tree));
+        }
+        Ok(())
+    }
+
+    /// A pass over the tree would hold up the acceptors, which may share this thread.
+    async fn with_tree<T: Send + 'static>(
+        &mut self,
+        work: impl FnOnce(&mut Tree) -> T + Send + 'static,
+    ) -> Result<Option<T>, Refusal> {
+        let Some(mut tree) = self.tree.take() else { return Ok(None) };
+        let (result, tree) = spawn_blocking(move || (work(&mut tree), tree)).await?;
+        self.tree = Some(tree);
+        Ok(Some(result))
+    }
+}
+
+/// The audit's words for a view with payloads.
+fn look_at(subject: &Subject) -> String {
+    match subject {
+        Subject::Client(client_id) => format!("traced the client {client_id} with payloads"),
+        Subject::Topic(filter) => format!("traced the topics {filter} with payloads"),
+        Subject::Messages(filter) => format!("watched the messages of {filter}"),
+        Subject::AllTopics => "opened the tree of topics with payloads".to_owned(),
+    }
+}

@@ -1,0 +1,190 @@
+//! Local accounts of the console: a kind of record, and its routes. None exists until somebody makes it.
+
+use axum::extract::State;
+use axum::http::HeaderMap;
+use axum::{Extension, Json};
+use broker_admin_api::AdminRole::{Administrator, Viewer};
+use broker_admin_api::{
+    AccountRequest, AccountSummary, NameRequest, PasswordRequest, Reason, RoleChanged, path,
+};
+use broker_policy::{Edit, PasswordHash, Policy, Record};
+use broker_records::audit::cut;
+use broker_records::{Actor, Kind, Owner};
+use serde::{Deserialize, Serialize};
+
+use super::browser::Page;
+use super::failures::Party;
+use super::trail::Deed;
+use super::{BODY_BYTES_MAX, Basis, Grant, Source, fingerprint, invalid, now, refuse, session};
+use crate::caller::{Caller, Claim, Denial};
+use crate::refusal::Refusal;
+use crate::route::{Answer, Body, Route, get, post};
+use crate::{AdminContext, console};
+
+/// Begins the name of a caller with an account.
+pub(super) const ACCOUNT_PREFIX: &str = "account:";
+const NAME_BYTES_MAX: usize = 128;
+const PASSWORD_CHARS_MIN: usize = 12;
+const PASSWORD_CHARS_MAX: usize = 1_024;
+
+/// An account as brokers keep it.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Account {
+    #[serde(flatten)]
+    pub(super) summary: AccountSummary,
+    password: PasswordHash,
+}
+
+impl Kind for Account {
+    const KIND: &'static str = "admin-account";
+
+    fn name(&self) -> &str {
+        &self.summary.name
+    }
+
+    fn validate(&self) -> Result<(), String> {
+        let is_valid = (1..=NAME_BYTES_MAX).contains(&self.name().len())
+            && self.name().chars().all(|c| c.is_ascii_alphanumeric() || "-._@".contains(c));
+        let advice = || format!("name: give 1 to {NAME_BYTES_MAX} letters, digits, -, ., _ and @");
+        is_valid.then_some(()).ok_or_else(advice)
+    }
+}
+
+impl Account {
+    /// Changes with each new password. The salt is secret, so it tells nothing of the password.
+    pub(super) fn stamp(&self) -> String {
+        fingerprint(self.password.as_str())
+    }
+}
+
+/// The claim of a name and a password.
+pub(super) async fn claim(
+    context: &AdminContext,
+    party: Party,
+    name: &str,
+    password: String,
+) -> Result<Claim, Refusal> {
+    let (desk, account) = (&context.desk, context.records.current().get::<Account>(name));
+    // The audit gets only the name of an account: any other text could be a password.
+    let shown = account.as_ref().map(|_| format!("{ACCOUNT_PREFIX}{name}")).unwrap_or_default();
+    if let Err(denial) = desk.failures.count(party, Some(name)) {
+        return Ok(Claim { name: shown, ..Claim::nameless(denial) });
+    }
+    let fits = desk.hashes.verify(account.as_ref().map(|it| it.password.clone()), password).await;
+    if !matches!(fits, Ok(false)) {
+        desk.failures.take_back(party, Some(name));
+    }
+    let (true, Some(account)) = (fits?, account) else {
+        return Ok(Claim { name: shown, ..Claim::nameless(Denial::WrongPassword) });
+    };
+    let basis = Basis::new(Source::Account(account.stamp()), i64::MAX);
+    Ok(session::claim_of(context, Grant { name: shown, role: account.summary.role, basis }))
+}
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        get(Administrator, path::ACCOUNTS, list, "The local accounts, without their passwords."),
+        post(Administrator, path::ACCOUNTS, set, "Creates or changes a local account."),
+        post(Administrator, path::ACCOUNTS_REMOVE, remove, "Removes a local account."),
+        post(Viewer, path::PASSWORD, change_password, "Changes the caller's own password.")
+            .body_bytes_max(BODY_BYTES_MAX),
+    ]
+}
+
+async fn list(State(context): State<AdminContext>) -> Json<Vec<AccountSummary>> {
+    Json(context.records.current().all::<Account>().map(|account| account.summary).collect())
+}
+
+async fn set(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+    body: Body<AccountRequest>,
+) -> Answer<RoleChanged> {
+    let Json(AccountRequest { name, role, password }) = body?;
+    let Some(password) = password else {
+        let with_role = |old: Account| {
+            Ok(Account { summary: AccountSummary { role, ..old.summary }, password: old.password })
+        };
+        return change(&context, &actor, &name, with_role).await.map(Json);
+    };
+    let password = new_hash(&context, "password", password).await?;
+    let (old, now) = (context.records.current().get::<Account>(&name), now());
+    let created_at = old.map_or(now, |old| old.summary.created_at);
+    let summary = AccountSummary { name, role, created_at, password_changed_at: now };
+    console::put(&context, &actor, &Account { summary, password }, |_| Ok(())).await.map(Json)
+}
+
+async fn remove(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+    body: Body<NameRequest>,
+) -> Answer<RoleChanged> {
+    console::remove::<Account>(&context, &actor, &body?.name).await.map(Json)
+}
+
+/// The account's other sessions end, and this one gets a new cookie.
+async fn change_password(
+    State(context): State<AdminContext>,
+    Extension(caller): Extension<Caller>,
+    headers: HeaderMap,
+    body: Body<PasswordRequest>,
+) -> Result<(HeaderMap, Json<RoleChanged>), Refusal> {
+    let Json(PasswordRequest { old_password, new_password }) = body?;
+    let (Source::Account(stamp), Some(name)) =
+        (&caller.basis.source, caller.name.strip_prefix(ACCOUNT_PREFIX))
+    else {
+        return Err(invalid("only a local account has a password: log in with it first"));
+    };
+    let party = Party::of(caller.address, &headers);
+    if let Err(denial) = claim(&context, party, name, old_password).await?.role {
+        let refusal = refuse(&caller.name, caller.address, path::PASSWORD, denial);
+        // The status 401 would tell the page that its session has ended.
+        let is_wrong = denial == Denial::WrongPassword;
+        return Err(if is_wrong { invalid("old_password: it is wrong") } else { refusal });
+    }
+    let (password, now) = (new_hash(&context, "new_password", new_password).await?, now());
+    if !context.desk.shares.take(Deed::NewPassword, name) {
+        let message = "this password has been changed too often: wait ten minutes";
+        return Err(Refusal::new(Reason::Overloaded, message));
+    }
+    let with_password = |old: Account| match old.stamp() == *stamp {
+        true => {
+            let summary = AccountSummary { password_changed_at: now, ..old.summary };
+            Ok(Account { summary, password: password.clone() })
+        }
+        false => Err(invalid("old_password: somebody has just changed it")),
+    };
+    let changed = change(&context, &caller.actor(), name, with_password).await?;
+    let basis = Basis::new(Source::Account(fingerprint(password.as_str())), i64::MAX);
+    let caller = Caller { basis, ..caller.clone() };
+    Ok((session::begin(&context, &caller, &Page::of(&headers)).await?, Json(changed)))
+}
+
+async fn new_hash(
+    context: &AdminContext,
+    field: &str,
+    password: String,
+) -> Result<PasswordHash, Refusal> {
+    if !(PASSWORD_CHARS_MIN..=PASSWORD_CHARS_MAX).contains(&password.chars().count()) {
+        let range = format!("{PASSWORD_CHARS_MIN} to {PASSWORD_CHARS_MAX}");
+        return Err(invalid(format!("{field}: give {range} characters")));
+    }
+    context.desk.hashes.create(password).await
+}
+
+/// Changes an account as it is at the commit, so one that was removed meanwhile stays removed.
+async fn change(
+    context: &AdminContext,
+    actor: &Actor,
+    name: &str,
+    changed: impl Fn(Account) -> Result<Account, Refusal>,
+) -> Result<RoleChanged, Refusal> {
+    let missing =
+        || invalid(format!("there is no account {:?}: a new one needs a password", cut(name)));
+    let plan = |policy: &Policy| {
+        let new = changed(policy.get(name).ok_or_else(missing)?)?;
+        let record = Record::of(&new).map_err(|error| invalid(error.to_string()))?;
+        Ok(Edit::new(Owner::Console).put(record))
+    };
+    console::commit(context, actor, plan).await
+}

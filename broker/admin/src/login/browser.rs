@@ -1,0 +1,141 @@
+//! Reads and writes the headers of browsers: cookies, and where a request comes from. Pure.
+
+use axum::http::header::{AsHeaderName, CACHE_CONTROL, COOKIE, HOST, ORIGIN, SET_COOKIE};
+use axum::http::{HeaderMap, HeaderValue};
+use broker_admin_api::CONSOLE_HEADER;
+
+use crate::caller::Denial;
+
+/// Browsers send this header to HTTPS and to loopback. It compares the URLs that the browser sees, so no
+/// proxy disturbs it.
+const FETCH_SITE: &str = "sec-fetch-site";
+/// Longest origin that a cookie remembers.
+const ORIGIN_BYTES_MAX: usize = 300;
+
+fn header(headers: &HeaderMap, name: impl AsHeaderName) -> Option<&str> {
+    headers.get(name)?.to_str().ok()
+}
+
+/// The value of the first cookie of this name.
+pub(super) fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    // Another application's cookie need not be text.
+    let pairs = headers.get_all(COOKIE).iter().flat_map(|all| all.as_bytes().split(|b| *b == b';'));
+    pairs
+        .filter_map(|pair| str::from_utf8(pair).ok()?.trim().split_once('='))
+        .find_map(|(found, value)| (found == name).then_some(value))
+}
+
+/// Whether the browser says that a page of another origin has sent the request.
+pub(crate) fn is_foreign(headers: &HeaderMap) -> bool {
+    headers.get(FETCH_SITE).is_some_and(|site| site != "same-origin" && site != "none")
+}
+
+/// Refuses a login or a logout from a foreign page. Such a page can add a header only with the server's
+/// consent (CORS), which a broker never gives.
+pub(super) fn check_login(headers: &HeaderMap) -> Result<(), Denial> {
+    if is_foreign(headers) {
+        return Err(Denial::ForeignPage);
+    }
+    headers.contains_key(CONSOLE_HEADER).then_some(()).ok_or(Denial::NoConsoleHeader)
+}
+
+/// The same for a change with a cookie. `own` is the origin of the page that has logged in. It stands in
+/// for `Host`, which a proxy may rewrite.
+pub(super) fn check_change(headers: &HeaderMap, own: Option<&str>) -> Result<(), Denial> {
+    check_login(headers)?;
+    let Some(origin) = headers.get(ORIGIN).filter(|_| !headers.contains_key(FETCH_SITE)) else {
+        return Ok(());
+    };
+    let origin = origin.to_str().unwrap_or_default();
+    let is_host = origin.split_once("://").is_some_and(|it| Some(it.1) == header(headers, HOST));
+    (is_host || own == Some(origin)).then_some(()).ok_or(Denial::ForeignPage)
+}
+
+/// The console's page, as the browser sees it.
+pub(super) struct Page {
+    /// Such as `https://example.com`.
+    pub(super) origin: Option<String>,
+    /// That of the cookie. Without it the browser takes the folder of the request's URL, which is
+    /// right under every sub-path.
+    path: Option<String>,
+    same_site: &'static str,
+}
+
+impl Page {
+    /// The page that has sent a `POST` to a path directly below `/v1`.
+    pub(super) fn of(headers: &HeaderMap) -> Self {
+        let is_origin = |it: &&str| it.contains("://") && it.len() <= ORIGIN_BYTES_MAX;
+        let origin = header(headers, ORIGIN).filter(is_origin).map(str::to_owned);
+        Self { origin, path: None, same_site: "Strict" }
+    }
+
+    /// The page at a URL that ends with `/`.
+    pub(super) fn at(base: &str) -> Self {
+        let slash = base.match_indices('/').nth(2).map_or(base.len(), |(at, _)| at);
+        let (origin, path) = base.split_at(slash);
+        let default_port = if origin.starts_with("https:") { ":443" } else { ":80" };
+        let origin = origin.strip_suffix(default_port).unwrap_or(origin).to_ascii_lowercase();
+        Self { origin: Some(origin), path: Some(format!("{path}v1")), same_site: "Strict" }
+    }
+
+    /// Lets the cookie come along when another site sends the browser back.
+    pub(super) fn after_detour(self) -> Self {
+        Self { same_site: "Lax", ..self }
+    }
+
+    /// The headers that set a cookie for so many seconds; 0 removes it.
+    pub(super) fn set(&self, name: &str, value: &str, seconds: i64) -> HeaderMap {
+        let is_secure = self.origin.as_ref().is_some_and(|origin| origin.starts_with("https:"));
+        let cookie = format!(
+            "{name}={value}; Max-Age={seconds}; HttpOnly; SameSite={}{}{}",
+            self.same_site,
+            self.path.as_ref().map(|path| format!("; Path={path}")).unwrap_or_default(),
+            if is_secure { "; Secure" } else { "" }
+        );
+        let cookie = HeaderValue::try_from(cookie).map(|cookie| (SET_COOKIE, cookie));
+        cookie.into_iter().chain([(CACHE_CONTROL, HeaderValue::from_static("no-store"))]).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::http::HeaderName;
+
+    use super::*;
+
+    fn headers(lines: &str) -> HeaderMap {
+        let pairs = lines.split(", ").filter_map(|line| line.split_once(": "));
+        pairs.map(|(name, it)| (name.parse::<HeaderName>().unwrap(), it.parse().unwrap())).collect()
+    }
+
+    #[test]
+    fn a_change_must_come_from_the_consoles_page_whatever_a_proxy_makes_of_the_host() {
+        let foreign = Err(Denial::ForeignPage);
+        for (lines, verdict) in [
+            ("", Ok(())),
+            ("origin: http://ops", Ok(())),
+            ("origin: http://pod:8080", Ok(())),
+            ("origin: http://ops:81", foreign),
+            ("origin: null", foreign),
+            ("origin: https://other, sec-fetch-site: same-origin", Ok(())),
+            ("origin: http://ops, sec-fetch-site: same-site", foreign),
+        ] {
+            let all = headers(&format!("host: pod:8080, x-dunlin-console: 1, {lines}"));
+            assert_eq!(check_change(&all, Some("http://ops")), verdict, "{lines}");
+        }
+        let plain = headers("origin: http://ops");
+        assert_eq!(check_change(&plain, Some("http://ops")), Err(Denial::NoConsoleHeader));
+    }
+
+    #[test]
+    fn a_cookie_is_found_among_others_and_is_secure_where_the_page_is() {
+        assert_eq!(cookie(&headers("cookie: xa=1; é=2, cookie: b=; a=3=; a=4"), "a"), Some("3="));
+        let set = |page: Page| page.set("a", "b", 9)[SET_COOKIE].to_str().unwrap().to_owned();
+        let common = "a=b; Max-Age=9; HttpOnly; SameSite=Strict";
+        assert_eq!(set(Page::of(&headers("origin: http://ops"))), common);
+        assert_eq!(set(Page::of(&headers("origin: https://ops"))), format!("{common}; Secure"));
+        let page = Page::at("https://Ops:443/Mqtt/");
+        assert_eq!(page.origin.as_deref(), Some("https://ops"));
+        assert_eq!(set(page), format!("{common}; Path=/Mqtt/v1; Secure"));
+    }
+}

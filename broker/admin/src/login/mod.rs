@@ -1,0 +1,184 @@
+//! Logging in to the console: by a one-time link, a token, a local account or OpenID Connect.
+//!
+//! Each way ends in a [`Grant`], which a signed cookie carries. Logins need no quorum.
+
+mod account;
+mod browser;
+mod failures;
+mod grant;
+mod hashes;
+mod keyring;
+mod link;
+mod oidc;
+mod session;
+mod trail;
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Arc, OnceLock};
+
+use axum::extract::State;
+use axum::http::HeaderMap;
+use axum::{Extension, Json};
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use broker_admin_api::{LoggedOut, LoginMethods, LoginRequest, Reason, WhoAmI, path};
+use broker_config::Console;
+use ring::digest::{SHA256, digest};
+use ring::rand::SystemRandom;
+
+use super::caller::{Caller, Claim, Denial};
+use super::console::invalid;
+use super::guard::Peer;
+use super::peers::Served;
+use super::refusal::Refusal;
+use super::route::{Body, Route, get, post};
+use super::{AdminContext, AdminParts};
+use broker_services::audit::{Attempt, Refused, refused};
+use failures::{Failures, Party};
+use grant::Grant;
+
+pub(super) use browser::is_foreign;
+pub(super) use grant::{Basis, Source};
+pub(super) use session::{catch_up, claim_of_cookie};
+
+/// Longest body with a password or another secret.
+const BODY_BYTES_MAX: usize = 16 * 1024;
+
+/// What a broker keeps for logins.
+pub(super) struct Desk {
+    console: Console,
+    is_alone: bool,
+    /// Browsers send a host's cookies to all its ports, so each cluster has a name of its own.
+    cookie: String,
+    /// Where the console listens, once it does.
+    address: OnceLock<SocketAddr>,
+    sessions: session::Sessions,
+    links: link::Links,
+    failures: Failures,
+    hashes: hashes::Hashes,
+    shares: trail::Shares,
+    provider: Option<oidc::Provider>,
+}
+
+impl Desk {
+    pub(super) fn of(parts: &AdminParts) -> Self {
+        let (console, is_alone) = (parts.config.console.clone(), parts.config.cluster.is_none());
+        let owner = match is_alone {
+            true => format!("{:?}", parts.links.node_id()),
+            false => parts.identity.cluster_id.clone(),
+        };
+        Self {
+            cookie: format!("dunlin-{}", &fingerprint(&owner)[..12]),
+            provider: oidc::Provider::of(&console),
+            console,
+            is_alone,
+            address: OnceLock::new(),
+            sessions: session::Sessions::default(),
+            links: link::Links::default(),
+            failures: Failures::default(),
+            hashes: hashes::Hashes::default(),
+            shares: trail::Shares::default(),
+        }
+    }
+}
+
+impl AdminContext {
+    /// Tells the port that the console has bound, for the URLs of links.
+    pub fn console_listens_at(&self, address: SocketAddr) {
+        self.desk.address.get_or_init(|| address);
+    }
+}
+
+pub(super) fn routes() -> Vec<Route> {
+    let own = vec![
+        get(None, path::LOGIN_METHODS, methods, "The ways to log in, beside links and tokens."),
+        post(None, path::LOGIN, log_in, "Logs in, and sets the cookie.")
+            .body_bytes_max(BODY_BYTES_MAX),
+        post(None, path::LOGOUT, log_out, "Ends the cookie's session."),
+    ];
+    [own, link::routes(), account::routes(), oidc::routes()].into_iter().flatten().collect()
+}
+
+pub(super) fn questions() -> Vec<Served> {
+    vec![Served::of::<keyring::Keyring>(), Served::of::<link::Redeem>()]
+}
+
+async fn methods(State(context): State<AdminContext>) -> Json<LoginMethods> {
+    let accounts = context.records.current().all::<account::Account>().next().is_some();
+    Json(LoginMethods { oidc: context.desk.provider.is_some(), accounts })
+}
+
+async fn log_in(
+    State(context): State<AdminContext>,
+    Extension(peer): Extension<Arc<Peer>>,
+    headers: HeaderMap,
+    body: Body<LoginRequest>,
+) -> Result<(HeaderMap, Json<WhoAmI>), Refusal> {
+    let deny = |name: &str, denial| refuse(name, peer.address, path::LOGIN, denial);
+    browser::check_login(&headers).map_err(|denial| deny("", denial))?;
+    let Json(LoginRequest { link, token, username, password }) = body?;
+    let party = Party::of(peer.address, &headers);
+    // Nobody guesses a link or a token. So a right one always passes, and failures lock nobody out.
+    let counted = |mut claim: Claim| {
+        claim.role =
+            claim.role.map_err(|why| context.desk.failures.count(party, None).err().unwrap_or(why));
+        claim
+    };
+    let (way, claim) = match (link, token, username, password) {
+        (Some(link), None, None, None) => ("a link", counted(link::redeem(&context, &link).await?)),
+        (None, Some(token), None, None) => {
+            ("a token", counted(Claim::of_token(token.trim(), &context.records.current(), now())))
+        }
+        (None, None, Some(name), Some(password)) => {
+            ("a password", account::claim(&context, party, &name, password).await?)
+        }
+        _ => return Err(invalid("give either link, or token, or username and password")),
+    };
+    let Claim { name, role, basis } = claim;
+    let role = role.map_err(|denial| deny(&name, denial))?;
+    let caller = Caller { name, role, address: peer.address, basis };
+    let cookie = session::begin(&context, &caller, &browser::Page::of(&headers)).await?;
+    context.desk.shares.audit(&caller, format!("logged in with {way} as {role}"));
+    Ok((cookie, Json(WhoAmI { name: caller.name, role })))
+}
+
+async fn log_out(
+    State(context): State<AdminContext>,
+    Extension(peer): Extension<Arc<Peer>>,
+    headers: HeaderMap,
+) -> Result<(HeaderMap, Json<LoggedOut>), Refusal> {
+    let deny = |denial| refuse("", peer.address, path::LOGOUT, denial);
+    browser::check_login(&headers).map_err(deny)?;
+    let ended = session::end(&context, &headers, peer.address).await;
+    let cookie = browser::Page::of(&headers).set(&context.desk.cookie, "", 0);
+    Ok((cookie, Json(LoggedOut { ended })))
+}
+
+/// Tells the audit of a failed login.
+fn audit_failure(name: &str, address: Option<IpAddr>, target: &str, reason: &str) {
+    let (attempt, name) = (Attempt::AdminApi, Some(name));
+    refused(Refused { attempt, name, client_id: None, address, target, reason });
+}
+
+fn refuse(name: &str, address: Option<IpAddr>, path: &str, denial: Denial) -> Refusal {
+    let message = denial.to_string();
+    audit_failure(name, address, &format!("POST {path}"), &message);
+    Refusal::new(denial.reason(), message)
+}
+
+/// Unix seconds.
+fn now() -> i64 {
+    jiff::Timestamp::now().as_second()
+}
+
+/// 256 random bits, as text for URLs and cookies.
+fn random() -> Result<String, Refusal> {
+    let bytes = ring::rand::generate::<[u8; 32]>(&SystemRandom::new())
+        .map_err(|_| Refusal::new(Reason::Internal, "the system gave no random bytes"))?;
+    Ok(URL_SAFE_NO_PAD.encode(bytes.expose()))
+}
+
+/// SHA-256, as text for URLs and cookies.
+pub(super) fn fingerprint(text: &str) -> String {
+    URL_SAFE_NO_PAD.encode(digest(&SHA256, text.as_bytes()))
+}

@@ -1,0 +1,177 @@
+//! Begins, checks and ends sessions. Brokers tell each other their [`Keyring`] over the peer links.
+
+use std::net::IpAddr;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use axum::http::HeaderMap;
+use broker_admin_api::Reason;
+use broker_process::sync::lock;
+use broker_records::{Actor, Via};
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep_until, timeout};
+
+use super::browser::{self, Page};
+use super::keyring::{Keyring, Unopened};
+use super::{Grant, now, random};
+use crate::AdminContext;
+use crate::caller::{Caller, Claim, Denial};
+use crate::peers::{Question, everywhere};
+use crate::refusal::Refusal;
+
+/// Least time between two searches for a key, so that made-up cookies can't flood the peers.
+const SEARCH_PAUSE: Duration = Duration::from_millis(250);
+/// So long after its start a broker lets requests with a cookie wait until it has caught up.
+const START_SECONDS: i64 = 10;
+
+#[derive(Default)]
+pub(super) struct Sessions {
+    keyring: Mutex<Keyring>,
+    /// It is locked during a search.
+    searches: tokio::sync::Mutex<Searches>,
+}
+
+/// When searches for a key began.
+#[derive(Default)]
+struct Searches {
+    last: Option<Instant>,
+    last_finished: Option<Instant>,
+}
+
+/// The content of a cookie.
+#[derive(Serialize, Deserialize)]
+struct Session {
+    grant: Grant,
+    /// That of the page that has logged in.
+    origin: Option<String>,
+}
+
+impl Question for Keyring {
+    const NAME: &'static str = "login/keyring";
+    type Part = Self;
+
+    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self, Refusal> {
+        let mut own = lock(&context.desk.sessions.keyring);
+        own.merge(self, now());
+        Ok(own.clone())
+    }
+}
+
+/// Gives all brokers this one's keyring, and takes in theirs. Says whether all have answered.
+async fn exchange(context: &AdminContext) -> bool {
+    let keyring = &context.desk.sessions.keyring;
+    let (own, actor) = (lock(keyring).clone(), Actor::new(Via::Broker, ""));
+    let Ok(parts) = everywhere(context, &actor, own).await else { return false };
+    parts.given.into_values().for_each(|other| lock(keyring).merge(other, now()));
+    parts.silent.is_empty()
+}
+
+/// Fetches the keyring once the broker serves, so that sessions outlast a rolling restart. Never ends.
+pub(crate) async fn catch_up(context: AdminContext) {
+    context.gate.clone().wait_for(true).await;
+    exchange(&context).await;
+    std::future::pending::<()>().await;
+}
+
+/// Asks the other brokers for their keys. All callers that wait share one search.
+async fn search(context: &AdminContext) {
+    let wanted_at = Instant::now();
+    let mut searches = context.desk.sessions.searches.lock().await;
+    if searches.last_finished.is_some_and(|began| began > wanted_at) {
+        return;
+    }
+    if let Some(last) = searches.last {
+        sleep_until(last + SEARCH_PAUSE).await;
+    }
+    searches.last = Some(Instant::now());
+    exchange(context).await;
+    searches.last_finished = searches.last;
+}
+
+/// The headers that give the caller a session.
+pub(super) async fn begin(
+    context: &AdminContext,
+    caller: &Caller,
+    page: &Page,
+) -> Result<HeaderMap, Refusal> {
+    let (keyring, now) = (&context.desk.sessions.keyring, now());
+    let grant = Grant::of(caller).in_session(random()?, now);
+    let ends_at = grant.basis.ends_at;
+    let content = serde_json::to_vec(&Session { grant, origin: page.origin.clone() });
+    let content = content.map_err(|error| Refusal::new(Reason::Internal, error.to_string()))?;
+    let sign = || lock(keyring).sign(&content, ends_at);
+    if sign().is_none() {
+        lock(keyring).add(random()?, now);
+        exchange(context).await;
+    }
+    let value = sign().ok_or_else(|| Refusal::new(Reason::Internal, "no key signs a cookie"))?;
+    Ok(page.set(&context.desk.cookie, &value, ends_at - now))
+}
+
+/// The content of a cookie that a broker of this cluster has signed.
+async fn open(context: &AdminContext, cookie: &str) -> Option<Session> {
+    let open = || lock(&context.desk.sessions.keyring).open(cookie, now());
+    let mut content = open();
+    if content == Err(Unopened::UnknownKey) && !context.desk.is_alone {
+        search(context).await;
+        content = open();
+    }
+    serde_json::from_slice(&content.ok()?).ok()
+}
+
+/// What a link or a session is worth now.
+pub(super) fn claim_of(context: &AdminContext, grant: Grant) -> Claim {
+    let provider = context.desk.provider.as_ref().map(|provider| provider.stamp.as_str());
+    let mut claim = grant.claim(&context.records.current(), provider, now());
+    if let Some(session) = &claim.basis.session
+        && lock(&context.desk.sessions.keyring).has_ended(session)
+    {
+        claim.role = Err(Denial::SessionEnded);
+    }
+    claim
+}
+
+/// A broker that has just started lacks its links and the latest records. It would take a good session for
+/// an ended one, and the page would show the login.
+async fn wait_for_start(context: &AdminContext) {
+    let left = context.facts.started_at.saturating_add(START_SECONDS).saturating_sub(now());
+    let left = Duration::from_secs(left.clamp(0, START_SECONDS).unsigned_abs());
+    let _ = timeout(left, context.gate.clone().wait_for(true)).await;
+}
+
+/// The claim of a request's cookie; `None` without one. A change must come from the console's page.
+pub(crate) async fn claim_of_cookie(
+    context: &AdminContext,
+    headers: &HeaderMap,
+    is_change: bool,
+) -> Option<Claim> {
+    let cookie = browser::cookie(headers, &context.desk.cookie)?;
+    wait_for_start(context).await;
+    let Some(Session { grant, origin }) = open(context, cookie).await else {
+        return Some(Claim::nameless(Denial::SessionEnded));
+    };
+    let mut claim = claim_of(context, grant);
+    if is_change && let Err(denial) = browser::check_change(headers, origin.as_deref()) {
+        claim.role = Err(denial);
+    }
+    Some(claim)
+}
+
+/// Ends the session of a request's cookie. Says whether every broker refuses it from now on.
+pub(super) async fn end(
+    context: &AdminContext,
+    headers: &HeaderMap,
+    address: Option<IpAddr>,
+) -> bool {
+    let Some(cookie) = browser::cookie(headers, &context.desk.cookie) else { return true };
+    let Some(Session { grant: Grant { name, role, basis }, .. }) = open(context, cookie).await
+    else {
+        return true;
+    };
+    let keyring = &context.desk.sessions.keyring;
+    let is_live = |id: &String| now() < basis.ends_at && !lock(keyring).has_ended(id);
+    let Some(session) = basis.session.clone().filter(is_live) else { return true };
+    let is_kept = lock(keyring).end(&session, basis.ends_at, now());
+    context.desk.shares.audit(&Caller { name, role, address, basis }, "logged out".to_owned());
+    is_kept && exchange(context).await
+}

@@ -1,0 +1,58 @@
+//! Keeps viewers from pushing other people's entries out of the audit trail, which is bounded.
+
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+use broker_admin_api::AdminRole;
+use broker_process::sync::lock;
+use broker_records::audit::Note;
+
+use crate::caller::Caller;
+use broker_services::audit::{acted, log_unnumbered};
+use broker_services::rate_limit::RateLimit;
+
+/// Entries of one name and one [`Deed`] at once, and in each period.
+const ENTRIES_MAX: u32 = 30;
+const PERIOD: Duration = Duration::from_hours(5);
+
+/// What a viewer can put into the trail.
+#[derive(PartialEq, Eq, Hash)]
+pub(super) enum Deed {
+    /// A login, a link or a logout.
+    Session,
+    NewPassword,
+}
+
+/// The share of the trail that each name has left on this broker.
+pub(super) struct Shares {
+    started: Instant,
+    limit: Mutex<RateLimit<(Deed, String)>>,
+}
+
+impl Default for Shares {
+    fn default() -> Self {
+        Self { started: Instant::now(), limit: Mutex::new(RateLimit::new(ENTRIES_MAX, PERIOD)) }
+    }
+}
+
+impl Shares {
+    /// Counts an entry; `false` if the name has none left.
+    pub(super) fn take(&self, deed: Deed, name: &str) -> bool {
+        let (key, now) = ((deed, name.to_owned()), self.started.elapsed());
+        let mut limit = lock(&self.limit);
+        let is_left = limit.wait(&key, now).is_none();
+        if is_left {
+            limit.count(key, now);
+        }
+        is_left
+    }
+
+    /// Audits a login, a link or a logout. Beyond a viewer's share, only the log gets it.
+    pub(super) fn audit(&self, caller: &Caller, deed: String) {
+        let note = Note::action(caller.actor(), deed);
+        match caller.role > AdminRole::Viewer || self.take(Deed::Session, &caller.name) {
+            true => acted(note),
+            false => log_unnumbered(vec![note.bounded()]),
+        }
+    }
+}

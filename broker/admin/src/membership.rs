@@ -1,0 +1,118 @@
+//! Steps of the membership and of leadership, as they are asked for.
+
+use axum::extract::State;
+use axum::{Extension, Json};
+use broker_admin_api::AdminRole::{Administrator, Operator};
+use broker_admin_api::{
+    AddLearnerRequest, BootstrapRequest, DemoteRequest, MembershipChanged, NodeId, PromoteRequest,
+    Reason, RemoveRequest, TransferAccepted, TransferRequest, path,
+};
+use broker_core::types::NodeId as CoreNodeId;
+use broker_records::Actor;
+use broker_records::audit::Note;
+
+use super::refusal::Refusal;
+use super::route::{Answer, Body, Route, post};
+use super::{AdminContext, status};
+use broker_cluster::meta::MetaStatus;
+use broker_services::audit::acted;
+
+fn changed(status: &MetaStatus) -> Json<MembershipChanged> {
+    Json(MembershipChanged {
+        membership_log_index: status.membership_log_index.unwrap_or(0),
+        members: status::members(&status.members),
+    })
+}
+
+fn core(node: NodeId) -> CoreNodeId {
+    CoreNodeId(node.0)
+}
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        post(Operator, path::TRANSFER, transfer, "Moves leadership."),
+        post(Administrator, path::BOOTSTRAP, bootstrap, "Founds the cluster on this broker."),
+        post(Administrator, path::LEARNERS, add_learner, "Adds a member without a vote."),
+        post(Administrator, path::VOTERS, promote, "Gives a member a vote."),
+        post(Administrator, path::DEMOTE, demote, "Takes a member's vote."),
+        post(Administrator, path::REMOVE, remove, "Removes a member."),
+    ]
+}
+
+async fn bootstrap(
+    State(context): State<AdminContext>,
+    body: Body<BootstrapRequest>,
+) -> Answer<MembershipChanged> {
+    let Json(request) = body?;
+    let own = &context.facts.cluster_id;
+    if request.cluster_id != *own {
+        let message =
+            format!("cluster_id {:?}: this broker is configured with {own:?}", request.cluster_id);
+        return Err(Refusal::new(Reason::InvalidField, message));
+    }
+    let this = context.links.node_id();
+    if core(request.node_id) != this {
+        let message = format!("node_id {}: this broker is {this}", request.node_id);
+        return Err(Refusal::new(Reason::InvalidField, message));
+    }
+    tracing::info!(node_id = %this, "founding the cluster");
+    Ok(changed(&context.meta.bootstrap().await?))
+}
+
+async fn add_learner(
+    State(context): State<AdminContext>,
+    body: Body<AddLearnerRequest>,
+) -> Answer<MembershipChanged> {
+    let Json(request) = body?;
+    tracing::info!(node_id = %request.node_id, name = %request.name, "adding a learner");
+    let (node, expected) = (core(request.node_id), request.expected_membership_log_index);
+    Ok(changed(&context.meta.add_learner(node, &request.name, expected).await?))
+}
+
+async fn promote(
+    State(context): State<AdminContext>,
+    body: Body<PromoteRequest>,
+) -> Answer<MembershipChanged> {
+    let Json(request) = body?;
+    tracing::info!(node_id = %request.node_id, "giving a learner its vote");
+    let (node, expected) = (core(request.node_id), request.expected_membership_log_index);
+    Ok(changed(&context.meta.promote(node, expected).await?))
+}
+
+async fn demote(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+    body: Body<DemoteRequest>,
+) -> Answer<MembershipChanged> {
+    let Json(request) = body?;
+    tracing::info!(node_id = %request.node_id, "taking a voter's vote");
+    let (node, expected) = (core(request.node_id), request.expected_membership_log_index);
+    let status = context.meta.demote(node, expected).await?;
+    acted(Note::action(actor, format!("took the vote of the member {node}")));
+    Ok(changed(&status))
+}
+
+async fn remove(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+    body: Body<RemoveRequest>,
+) -> Answer<MembershipChanged> {
+    let Json(request) = body?;
+    tracing::info!(node_id = %request.node_id, "removing a member");
+    let (node, expected) = (core(request.node_id), request.expected_membership_log_index);
+    let status = context.meta.remove(node, expected).await?;
+    acted(Note::action(actor, format!("removed the member {node}")));
+    Ok(changed(&status))
+}
+
+async fn transfer(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+    body: Body<TransferRequest>,
+) -> Answer<TransferAccepted> {
+    let Json(request) = body?;
+    let to = context.meta.transfer_leader(request.to.map(core)).await?;
+    tracing::info!(node_id = %to, "handing leadership over");
+    acted(Note::action(actor, format!("handed leadership to the member {to}")));
+    Ok(Json(TransferAccepted { to: NodeId(to.0) }))
+}

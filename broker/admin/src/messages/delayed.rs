@@ -1,0 +1,219 @@
+//! Delayed messages: those of the replicated state, and those in each worker's memory.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::{Extension, Json};
+use broker_admin_api::{
+    DelayedId, DelayedQuery, DelayedRequest, DelayedSummary, EntryDeleted, Gathered, Listing,
+    MessageContent, Reason,
+};
+use broker_cluster::threads::WorkerHandle;
+use broker_core::durable_sessions::Operation;
+use broker_core::router::Message;
+use broker_core::survey::{DelayedKey, HeldMessage};
+use broker_core::topic::matches;
+use broker_core::types::Millis;
+use broker_policy::realm::name_of;
+use broker_process::blocking::spawn_blocking;
+use broker_records::Actor;
+use broker_records::audit::cut;
+use serde::{Deserialize, Serialize};
+
+use super::content::{check_filter, content, is_found, summary};
+use super::page::{Page, Row};
+use super::{AdminContext, Refusal, audit, check_removals, commit, on_worker, scan};
+use crate::paging::limit;
+use crate::peers::{Question, everywhere};
+use crate::route::{Answer, Body};
+
+impl Row for DelayedSummary {
+    type Key = DelayedId;
+
+    fn key(&self) -> DelayedId {
+        self.id.clone()
+    }
+
+    fn bytes(&self) -> usize {
+        let username = self.username.as_ref().map_or(0, String::len);
+        self.message.topic.len() + self.client_id.len() + username
+    }
+}
+
+/// Fills a page from one place that holds messages.
+struct Search {
+    query: DelayedQuery,
+    broker: Option<String>,
+    worker: usize,
+    page: Page<DelayedSummary>,
+}
+
+impl Search {
+    fn new(query: &DelayedQuery, limit: usize, broker: Option<&str>, worker: usize) -> Self {
+        let broker = broker.map(str::to_owned);
+        Self { query: query.clone(), broker, worker, page: Page::new(limit) }
+    }
+
+    fn visit(&mut self, HeldMessage { key, message, client_id, username }: HeldMessage<'_>) {
+        let (DelayedQuery { filter, search, after, .. }, topic) = (&self.query, message.topic());
+        if !filter.as_ref().is_none_or(|filter| matches(filter, topic))
+            || !is_found(search.as_deref(), &[topic, client_id])
+        {
+            return;
+        }
+        let (broker, worker) = (self.broker.clone(), self.worker);
+        let id = DelayedId { due_at_ms: key.0.0, number: key.1, broker, worker };
+        if after.as_ref().is_none_or(|after| id > *after) {
+            let (client_id, username) = (client_id.to_owned(), name_of(username).map(Into::into));
+            self.page.offer(DelayedSummary { id, message: summary(message), client_id, username });
+        }
+    }
+
+    /// Messages come in order, so a full page ends the search.
+    fn goes_on(&self, next: Option<DelayedKey>) -> Option<DelayedKey> {
+        next.filter(|_| self.page.end().is_none())
+    }
+}
+
+const fn key_of(id: &DelayedId) -> DelayedKey {
+    (Millis(id.due_at_ms), id.number)
+}
+
+fn start_of(query: &DelayedQuery) -> DelayedKey {
+    query.after.as_ref().map_or((Millis(0), 0), key_of)
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct List(DelayedQuery);
+
+impl Question for List {
+    const NAME: &'static str = "delayed-list";
+    type Part = Listing<DelayedSummary>;
+
+    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, Refusal> {
+        let limit = limit(self.0.limit)?;
+        let new = |worker| Search::new(&self.0, limit, Some(context.links.name()), worker);
+        let searches = scan(context, start_of(&self.0), new, |engine, _, search, first| {
+            let next = engine.show_delayed(first, &mut |held| search.visit(held));
+            search.goes_on(next)
+        });
+        Ok(Page::merged(limit, searches.await?.into_iter().map(|search| search.page.finish())))
+    }
+}
+
+pub(super) async fn list(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+    body: Body<DelayedQuery>,
+) -> Answer<Gathered<Listing<DelayedSummary>>> {
+    let Json(query) = body?;
+    check_filter(query.filter.as_deref())?;
+    let (limit, store) = (limit(query.limit)?, context.meta.sessions());
+    let (mut search, mut next) = (Search::new(&query, limit, None, 0), Some(start_of(&query)));
+    let kept = spawn_blocking(move || {
+        while let Some(first) = search.goes_on(next) {
+            next = store.show_delayed(first, &mut |held| search.visit(held));
+        }
+        search.page.finish()
+    });
+    let (parts, kept) = (everywhere(&context, &actor, List(query)).await?, kept.await?);
+    Ok(Json(parts.joined(|parts| Page::merged(limit, parts.into_values().chain([kept])))))
+}
+
+/// The worker that holds the message, if it is one of this broker's.
+fn worker_of<'a>(context: &'a AdminContext, id: &DelayedId) -> Option<&'a WorkerHandle> {
+    context.workers.get(id.worker).filter(|_| id.broker.as_deref() == Some(context.links.name()))
+}
+
+/// The answer of the broker that holds a message in memory; `None` if the cluster has no such broker.
+async fn ask_holder<T, Q: Question<Part = Option<T>>>(
+    context: &AdminContext,
+    actor: &Actor,
+    broker: &str,
+    question: Q,
+) -> Result<Option<T>, Refusal> {
+    let mut parts = everywhere(context, actor, question).await?;
+    if let Some(silent) = parts.silent.iter().find(|silent| silent.broker == broker) {
+        let message = format!("the broker {broker} holds the message, and {}", silent.reason);
+        return Err(Refusal::new(Reason::Unavailable, message));
+    }
+    Ok(parts.given.remove(broker).flatten())
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Read(DelayedId);
+
+impl Question for Read {
+    const NAME: &'static str = "delayed-read";
+    type Part = Option<MessageContent>;
+
+    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, Refusal> {
+        let (Some(worker), key) = (worker_of(context, &self.0), key_of(&self.0)) else {
+            return Ok(None);
+        };
+        let message = on_worker(worker, move |engine, _, _| engine.delayed_message(key).cloned());
+        Ok(message.await?.as_ref().and_then(content))
+    }
+}
+
+pub(super) async fn read(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+    body: Body<DelayedRequest>,
+) -> Answer<Option<MessageContent>> {
+    let Json(DelayedRequest { id }) = body?;
+    let found = match &id.broker {
+        Some(broker) => ask_holder(&context, &actor, broker, Read(id.clone())).await?,
+        None => kept(&context, &id).await?.as_deref().and_then(content),
+    };
+    if let Some(found) = &found {
+        audit(&actor, format!("read a delayed message to {}", cut(&found.summary.topic)));
+    }
+    Ok(Json(found))
+}
+
+/// The message of the replicated state. Its lock is taken while an entry is applied.
+async fn kept(context: &AdminContext, id: &DelayedId) -> Result<Option<Arc<Message>>, Refusal> {
+    let (store, key) = (context.meta.sessions(), key_of(id));
+    Ok(spawn_blocking(move || store.delayed_message(key)).await?)
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Delete(DelayedId);
+
+impl Question for Delete {
+    const NAME: &'static str = "delayed-delete";
+    type Part = Option<EntryDeleted>;
+
+    async fn answer(self, context: &AdminContext, actor: &Actor) -> Result<Self::Part, Refusal> {
+        let (Some(worker), key) = (worker_of(context, &self.0), key_of(&self.0)) else {
+            return Ok(None);
+        };
+        let message = on_worker(worker, move |engine, _, _| engine.delete_delayed(key)).await?;
+        message.iter().for_each(|message| audit_deletion(actor, message));
+        Ok(Some(EntryDeleted { deleted: message.is_some() }))
+    }
+}
+
+pub(super) async fn delete(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+    body: Body<DelayedRequest>,
+) -> Answer<EntryDeleted> {
+    let Json(DelayedRequest { id }) = body?;
+    let nothing = EntryDeleted { deleted: false };
+    if let Some(broker) = &id.broker {
+        let answer = ask_holder(&context, &actor, broker, Delete(id.clone())).await?;
+        return Ok(Json(answer.unwrap_or(nothing)));
+    }
+    let Some(message) = kept(&context, &id).await? else { return Ok(Json(nothing)) };
+    check_removals(&context)?;
+    audit_deletion(&actor, &message);
+    let (due_at, number) = key_of(&id);
+    let deleted = commit(&context, &Operation::DeleteDelayed { due_at, number }).await?;
+    Ok(Json(EntryDeleted { deleted }))
+}
+
+fn audit_deletion(actor: &Actor, message: &Message) {
+    audit(actor, format!("deleted a delayed message to {}", cut(message.topic())));
+}

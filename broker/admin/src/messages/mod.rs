@@ -1,0 +1,137 @@
+//! Retained and delayed messages, Subscriptions and shared groups; publishing, and the way of a
+//! message.
+//!
+//! The broker that is called reads the replicated state. Every broker reads its workers, in steps.
+
+pub(super) mod content;
+mod delayed;
+mod explain;
+mod groups;
+mod page;
+mod publish;
+mod receivers;
+mod retained;
+mod subscriptions;
+
+use broker_admin_api::AdminRole::{Operator, Viewer};
+use broker_admin_api::{Reason, path};
+use broker_cluster::threads::{Clock, EngineTask, Inspect, WorkerHandle};
+use broker_core::cluster_state::Feature;
+use broker_core::durable_sessions::{Operation, OperationOutcome};
+use broker_core::engine::{ConnectionNames, Engine};
+use broker_core::types::Millis;
+use broker_records::Actor;
+use broker_records::audit::Note;
+use futures::future::try_join_all;
+
+pub(super) use explain::listener;
+
+use super::AdminContext;
+use super::clients::ask;
+use super::console::invalid;
+use super::peers::Served;
+use super::refusal::Refusal;
+use super::route::{Route, post};
+
+pub(super) fn routes() -> Vec<Route> {
+    use subscriptions::{delete, list};
+    vec![
+        post(Viewer, path::RETAINED_LIST, retained::list, "A page of the retained messages."),
+        post(Operator, path::RETAINED_READ, retained::read, "A retained message in full."),
+        post(Operator, path::RETAINED_DELETE, retained::delete, "Deletes a retained message."),
+        post(Viewer, path::DELAYED_LIST, delayed::list, "A page of the delayed messages."),
+        post(Operator, path::DELAYED_READ, delayed::read, "A delayed message in full."),
+        post(Operator, path::DELAYED_DELETE, delayed::delete, "Deletes a delayed message."),
+        post(Viewer, path::SUBSCRIPTIONS_LIST, list, "A page of all subscriptions."),
+        post(Operator, path::SUBSCRIPTIONS_DELETE, delete, "Ends a subscription."),
+        post(Viewer, path::GROUPS_LIST, groups::list, "A page of the shared groups."),
+        post(Operator, path::MESSAGES_PUBLISH, publish::publish, "Publishes a message."),
+        post(Viewer, path::MESSAGES_EXPLAIN, explain::explain, "What would become of a message."),
+    ]
+}
+
+pub(super) fn questions() -> Vec<Served> {
+    vec![
+        Served::of::<delayed::List>(),
+        Served::of::<delayed::Read>(),
+        Served::of::<delayed::Delete>(),
+        Served::of::<subscriptions::List>(),
+        Served::of::<subscriptions::Delete>(),
+        Served::of::<groups::List>(),
+        Served::of::<explain::ListenerOf>(),
+        Served::of::<receivers::Receivers>(),
+    ]
+}
+
+/// Has a worker run a short task on its engine.
+async fn on_worker<T: Send + 'static>(
+    worker: &WorkerHandle,
+    task: impl FnOnce(&mut Engine, Millis, &dyn ConnectionNames) -> T + Send + 'static,
+) -> Result<T, Refusal> {
+    ask(worker, |reply| {
+        Inspect::Task(EngineTask(Box::new(move |engine, now, names| {
+            let _ = reply.send(task(engine, now, names));
+        })))
+    })
+    .await
+}
+
+/// The same on any worker, for what all engines know alike.
+pub(super) async fn on_any_worker<T: Send + 'static>(
+    context: &AdminContext,
+    task: impl FnOnce(&mut Engine, Millis, &dyn ConnectionNames) -> T + Send + 'static,
+) -> Result<T, Refusal> {
+    let stopped = || Refusal::new(Reason::Unavailable, "the broker has no worker");
+    on_worker(context.workers.first().ok_or_else(stopped)?, task).await
+}
+
+/// Takes steps on every worker, from `first` until `step` names no next one. Clients are served in
+/// between. `new` makes the state that the steps of the worker with this number fill.
+async fn scan<S: Send + 'static, C: Copy + Send + Sync + 'static>(
+    context: &AdminContext,
+    first: C,
+    new: impl Fn(usize) -> S,
+    step: fn(&mut Engine, Millis, &mut S, C) -> Option<C>,
+) -> Result<Vec<S>, Refusal> {
+    let mut scans = Vec::new();
+    for (number, worker) in context.workers.iter().enumerate() {
+        let (mut state, mut next) = (new(number), Some(first));
+        scans.push(async move {
+            while let Some(from) = next {
+                (next, state) = on_worker(worker, move |engine, now, _| {
+                    (step(engine, now, &mut state, from), state)
+                })
+                .await?;
+            }
+            Ok(state)
+        });
+    }
+    try_join_all(scans).await
+}
+
+/// Checks that the cluster can remove one thing from the replicated state.
+fn check_removals(context: &AdminContext) -> Result<(), Refusal> {
+    if context.meta.sessions().has_feature(Feature::SingleRemovals) {
+        return Ok(());
+    }
+    let level = Feature::SingleRemovals.level();
+    let message = format!("this deletion needs feature level {level}: upgrade all brokers");
+    Err(Refusal::new(Reason::FeatureLevelTooLow, message))
+}
+
+/// Commits an operation, and waits until the brokers have applied it. False if it found nothing.
+pub(super) async fn commit(
+    context: &AdminContext,
+    operation: &Operation<'_>,
+) -> Result<bool, Refusal> {
+    let mut encoded = Vec::new();
+    let _ = operation.encode(&mut encoded);
+    let proposed = context.meta.propose_sessions(Clock::start().now(), encoded.into()).await?;
+    context.meta.applied_everywhere(proposed.log_index).await;
+    Ok(proposed.outcomes == [OperationOutcome::Done])
+}
+
+/// A change is noted before its commit, since it may take effect although the answer is lost.
+pub(super) fn audit(actor: &Actor, detail: String) {
+    broker_services::audit::acted(Note::action(actor.clone(), detail));
+}

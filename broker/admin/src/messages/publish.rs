@@ -1,0 +1,94 @@
+//! Publishes an operator's message through the log, as a rule does.
+
+use axum::extract::State;
+use axum::{Extension, Json};
+use broker_admin_api::{PublishAnswer, PublishRequest, Reason};
+use broker_core::codec::UserProperties;
+use broker_core::codec::packet::{Publish, PublishProperties};
+use broker_core::engine::Obstacle;
+use broker_core::feed::{Accepted, FeedError, Publication, Stamp};
+use broker_core::router::Message;
+use broker_records::Actor;
+use broker_records::audit::cut;
+
+use super::content::{check_topic, packet, payload, qos};
+use super::{AdminContext, Refusal, audit, invalid, on_any_worker};
+use crate::route::{Answer, Body};
+
+/// The Client Identifier that rules see.
+const PUBLISHER: &str = "$console";
+
+pub(super) async fn publish(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+    body: Body<PublishRequest>,
+) -> Answer<PublishAnswer> {
+    let Json(request) = body?;
+    let message = admit(&context, request).await?;
+    // Rules may use a reserve of the disk, because they drain their queues.
+    if context.meta.sessions().is_disk_low() {
+        return Err(refusal(FeedError::DiskFull));
+    }
+    let kind = if message.retain() { "retained message" } else { "message" };
+    audit(&actor, format!("published a {kind} to {}", cut(message.topic())));
+    let stamp = Stamp::of(context.meta.now(), PUBLISHER, None);
+    let publication = Publication { feed: None, stamp, message };
+    match &context.integrations.publish(publication).await.map_err(refusal)?[..] {
+        [Accepted::Yes] => Ok(Json(PublishAnswer { warning: None })),
+        [Accepted::Marked(reason)] => {
+            let warning = format!("the message is diverted or flagged by the {}", reason.reveal());
+            Ok(Json(PublishAnswer { warning: Some(warning) }))
+        }
+        [Accepted::Refused(reason)] => {
+            Err(invalid(format!("the message is refused by the {}", reason.reveal())))
+        }
+        [Accepted::Full] => {
+            let warning = "the retained messages are at their limit, or the queues of all durable \
+                           sessions that want the message are full";
+            Ok(Json(PublishAnswer { warning: Some(warning.to_owned()) }))
+        }
+        _ => Err(Refusal::new(Reason::PayloadTooLarge, "the message is too large: send less")),
+    }
+}
+
+async fn admit(context: &AdminContext, request: PublishRequest) -> Result<Message, Refusal> {
+    let (qos, payload) = (qos(request.qos)?, payload(&request.payload_base64)?);
+    check_topic("response topic", request.response_topic.as_deref())?;
+    let texts = request.user_properties.iter().flat_map(|pair| [&pair.name, &pair.value]);
+    if texts.chain(&request.content_type).any(|text| text.contains('\0')) {
+        return Err(invalid("a property must not hold NUL"));
+    }
+    let admitted = on_any_worker(context, move |engine, now, _| {
+        let pairs = request.user_properties.iter().map(|pair| (&*pair.name, &*pair.value));
+        let pairs: Vec<_> = pairs.collect();
+        let properties = PublishProperties {
+            user_properties: UserProperties::from_pairs(&pairs),
+            content_type: request.content_type.as_deref(),
+            response_topic: request.response_topic.as_deref(),
+            message_expiry_seconds: request.expiry_seconds,
+            ..PublishProperties::default()
+        };
+        let publish = packet(&request.topic, qos, request.retain, &payload);
+        engine.admit_for_administrator(now, &Publish { properties, ..publish })
+    });
+    admitted.await?.map_err(|obstacle| match obstacle {
+        Obstacle::PacketTooLarge { .. } | Obstacle::PayloadTooLarge => {
+            Refusal::new(Reason::PayloadTooLarge, obstacle.to_string())
+        }
+        _ => invalid(obstacle.to_string()),
+    })
+}
+
+fn refusal(error: FeedError) -> Refusal {
+    match error {
+        FeedError::TooOld => Refusal::new(
+            Reason::FeatureLevelTooLow,
+            "publishing needs feature level 5: upgrade all brokers",
+        ),
+        FeedError::Unavailable => Refusal::new(
+            Reason::Unavailable,
+            format!("{error}; the message may still be published"),
+        ),
+        _ => Refusal::new(Reason::Unavailable, error.to_string()),
+    }
+}

@@ -1,0 +1,224 @@
+//! Collects who would get a message, from all workers and from the replicated state.
+
+use std::cmp::Ordering;
+use std::sync::Arc;
+
+use broker_admin_api::{Gathered, Listing, WayCounts, WayOutcome, WayReceiver};
+use broker_cluster::threads::Clock;
+use broker_core::router::Message;
+use broker_core::types::Millis;
+use broker_core::way::{Probe, Reception};
+use broker_process::blocking::spawn_blocking;
+use broker_records::Actor;
+use serde::{Deserialize, Serialize};
+
+use super::content::{is_found, packet, qos};
+use super::groups::share_name;
+use super::page::{Page, Row};
+use super::subscriptions::Brokers;
+use super::{AdminContext, Refusal, invalid, scan};
+use crate::paging::LIMIT_MAX;
+use crate::peers::{Question, everywhere};
+
+/// An admitted message. Its payload stays on the broker that was called.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Receivers {
+    pub(super) topic: String,
+    pub(super) qos: u8,
+    pub(super) payload_bytes: usize,
+    pub(super) publisher: String,
+    pub(super) is_state_full: bool,
+    pub(super) search: Option<String>,
+    pub(super) limit: usize,
+}
+
+/// The receivers in one or more places.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Found {
+    sessions: Listing<WayReceiver>,
+    /// A group's outcome is known only when all places have answered, so it is not counted yet.
+    groups: Listing<WayReceiver>,
+    counts: WayCounts,
+}
+
+impl Row for WayReceiver {
+    type Key = (Option<WayOutcome>, String);
+
+    fn key(&self) -> Self::Key {
+        match self.group {
+            Some(_) => (None, self.filter.clone()),
+            None => (Some(self.outcome), self.client_id.clone().unwrap_or_default()),
+        }
+    }
+
+    fn bytes(&self) -> usize {
+        let names = [&self.client_id, &self.group].into_iter().flatten().map(String::len);
+        self.filter.len() + self.why.len() + names.sum::<usize>()
+    }
+
+    /// A group keeps the members among which the choice is made, with the best outcome of them.
+    fn absorb(&mut self, other: Self) {
+        match standing(&other).cmp(&standing(self)) {
+            Ordering::Greater => *self = other,
+            Ordering::Equal if self.group.is_some() => {
+                let candidates = self.candidates + other.candidates;
+                if other.outcome > self.outcome {
+                    *self = other;
+                }
+                (self.candidates, self.client_id, self.broker) = (candidates, None, None);
+            }
+            _ => {}
+        }
+    }
+}
+
+/// A member is chosen only if no other stands higher. An engine keeps to connected members even if
+/// they have no room, while the replicated state passes over them.
+fn standing(member: &WayReceiver) -> u8 {
+    match member.outcome {
+        WayOutcome::Denied => 0,
+        WayOutcome::Dropped if member.durable || !member.connected => 1,
+        _ if !member.connected => 2,
+        _ => 3,
+    }
+}
+
+const fn count(counts: &mut WayCounts, outcome: WayOutcome) {
+    *match outcome {
+        WayOutcome::Delivered => &mut counts.delivered,
+        WayOutcome::Queued => &mut counts.queued,
+        WayOutcome::Dropped => &mut counts.dropped,
+        WayOutcome::Denied => &mut counts.denied,
+    } += 1;
+}
+
+struct Search {
+    search: Option<String>,
+    brokers: Brokers,
+    sessions: Page<WayReceiver>,
+    groups: Page<WayReceiver>,
+    counts: WayCounts,
+}
+
+impl Search {
+    fn visit(&mut self, Reception { holder, filter, qos, fate }: Reception<'_>) {
+        let (group, outcome) = (share_name(filter), fate.outcome());
+        let page = match group {
+            Some(_) => &mut self.groups,
+            None => {
+                count(&mut self.counts, outcome);
+                let key = (Some(outcome), holder.client_id);
+                let is_past = self.sessions.end().is_some_and(|end| key > (end.0, &*end.1));
+                if is_past || !is_found(self.search.as_deref(), &[holder.client_id]) {
+                    return;
+                }
+                &mut self.sessions
+            }
+        };
+        page.offer(WayReceiver {
+            client_id: Some(holder.client_id.to_owned()),
+            broker: self.brokers.holding(holder),
+            filter: filter.to_owned(),
+            group: group.map(str::to_owned),
+            candidates: 1,
+            connected: holder.is_connected,
+            durable: holder.is_durable,
+            qos: qos.as_u8(),
+            outcome,
+            why: fate.to_string(),
+        });
+    }
+
+    fn finish(self) -> Found {
+        let (sessions, groups) = (self.sessions.finish(), self.groups.finish());
+        Found { sessions, groups, counts: self.counts }
+    }
+}
+
+impl Receivers {
+    /// Groups and sessions of the whole cluster, and the counts of all of them.
+    pub(super) async fn find(
+        self,
+        context: &AdminContext,
+        actor: &Actor,
+    ) -> Result<Gathered<(Listing<WayReceiver>, WayCounts)>, Refusal> {
+        let (probe, mut search) = (self.probe(context)?, self.new_search(context));
+        let (store, policy) =
+            (context.meta.sessions(), context.meta.policy().borrow().policy.clone());
+        let absent = spawn_blocking(move || {
+            let now = Clock::start().now();
+            store.show_absent_receivers(now, &probe, &policy, &mut |one| search.visit(one));
+            search.finish()
+        });
+        let (parts, absent) = (everywhere(context, actor, self.clone()).await?, absent.await?);
+        Ok(parts.joined(|parts| self.shown(self.merged(parts.into_values().chain([absent])))))
+    }
+
+    fn shown(&self, found: Found) -> (Listing<WayReceiver>, WayCounts) {
+        let Found { sessions, groups, mut counts } = found;
+        let mut items = groups.items;
+        for group in &mut items {
+            count(&mut counts, group.outcome);
+            group.why = match (group.outcome >= WayOutcome::Queued, group.candidates) {
+                (false, _) => format!("no member gets it: {}", group.why),
+                (true, 1) => format!("this member is the only choice: {}", group.why),
+                (true, count) => format!("one of {count} members gets it: {}", group.why),
+            };
+        }
+        items.retain(|group| {
+            let client_id = group.client_id.as_deref().unwrap_or_default();
+            is_found(self.search.as_deref(), &[&group.filter, client_id])
+        });
+        items.extend(sessions.items);
+        (Listing { items, more: groups.more || sessions.more }, counts)
+    }
+
+    fn probe(&self, context: &AdminContext) -> Result<Probe, Refusal> {
+        let payload = vec![0; self.payload_bytes];
+        let publish = packet(&self.topic, qos(self.qos)?, false, &payload);
+        Ok(Probe {
+            message: Message::new(&publish, Millis::NEVER).map_err(|e| invalid(e.to_string()))?,
+            publisher: self.publisher.clone(),
+            limits: context.meta.session_limits(),
+            is_state_full: self.is_state_full,
+        })
+    }
+
+    fn new_search(&self, context: &AdminContext) -> Search {
+        Search {
+            search: self.search.clone(),
+            brokers: Brokers::of(context),
+            sessions: Page::new(self.limit),
+            groups: Page::new(LIMIT_MAX),
+            counts: WayCounts::default(),
+        }
+    }
+
+    fn merged(&self, parts: impl Iterator<Item = Found>) -> Found {
+        let (mut sessions, mut groups, mut counts) = (Vec::new(), Vec::new(), WayCounts::default());
+        for part in parts {
+            sessions.push(part.sessions);
+            groups.push(part.groups);
+            counts.delivered += part.counts.delivered;
+            counts.queued += part.counts.queued;
+            counts.dropped += part.counts.dropped;
+            counts.denied += part.counts.denied;
+        }
+        let sessions = Page::merged(self.limit, sessions);
+        Found { sessions, groups: Page::merged(LIMIT_MAX, groups), counts }
+    }
+}
+
+impl Question for Receivers {
+    const NAME: &'static str = "messages-receivers";
+    type Part = Found;
+
+    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Found, Refusal> {
+        let probe = Arc::new(self.probe(context)?);
+        let new = |_| (Arc::clone(&probe), self.new_search(context));
+        let searches = scan(context, 0, new, |engine, now, (probe, search), from| {
+            engine.show_receivers(now, probe, from, &mut |one| search.visit(one))
+        });
+        Ok(self.merged(searches.await?.into_iter().map(|(_, search)| search.finish())))
+    }
+}

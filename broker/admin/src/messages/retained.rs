@@ -1,0 +1,95 @@
+//! Retained messages. Every broker has all of them.
+
+use axum::extract::State;
+use axum::{Extension, Json};
+use broker_admin_api::{
+    EntryDeleted, Listing, MessageContent, MessageSummary, RetainedQuery, RetainedRequest,
+};
+use broker_cluster::threads::Clock;
+use broker_core::cluster_state::{Command, Feature, RetainedStore};
+use broker_core::retained::RetainedChange;
+use broker_core::topic::matches;
+use broker_process::blocking::spawn_blocking;
+use broker_records::Actor;
+use broker_records::audit::cut;
+
+use super::content::{check_filter, content, is_found, summary};
+use super::page::{Page, Row};
+use super::{AdminContext, audit};
+use crate::paging::limit;
+use crate::route::{Answer, Body};
+
+impl Row for MessageSummary {
+    type Key = String;
+
+    fn key(&self) -> String {
+        self.topic.clone()
+    }
+
+    fn bytes(&self) -> usize {
+        self.topic.len()
+    }
+}
+
+pub(super) async fn list(
+    State(context): State<AdminContext>,
+    body: Body<RetainedQuery>,
+) -> Answer<Listing<MessageSummary>> {
+    let Json(query) = body?;
+    check_filter(query.filter.as_deref())?;
+    let (limit, store) = (limit(query.limit)?, context.meta.retained());
+    Ok(Json(spawn_blocking(move || search(&store, query, limit)).await?))
+}
+
+fn search(store: &RetainedStore, query: RetainedQuery, limit: usize) -> Listing<MessageSummary> {
+    let (filter, search) = (query.filter.as_deref(), query.search.as_deref());
+    let (mut page, mut after, now) = (Page::new(limit), query.after, Clock::start().now());
+    while page.end().is_none() {
+        let portion = store.portion(filter, after.as_deref());
+        let Some(last) = portion.last() else { break };
+        after = Some(last.topic().to_owned());
+        for message in portion.iter().filter(|message| message.expires_at() > now) {
+            let topic = message.topic();
+            if filter.is_none_or(|filter| matches(filter, topic)) && is_found(search, &[topic]) {
+                page.offer(summary(message));
+            }
+        }
+    }
+    page.finish()
+}
+
+pub(super) async fn read(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+    body: Body<RetainedRequest>,
+) -> Answer<Option<MessageContent>> {
+    let Json(RetainedRequest { topic }) = body?;
+    let message = context.meta.retained().message(&topic);
+    let Some(message) = message.filter(|message| message.expires_at() > Clock::start().now())
+    else {
+        return Ok(Json(None));
+    };
+    audit(&actor, format!("read the retained message of {}", cut(&topic)));
+    Ok(Json(spawn_blocking(move || content(&message)).await?))
+}
+
+/// Subscribers get nothing, unlike with an empty retained message.
+pub(super) async fn delete(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+    body: Body<RetainedRequest>,
+) -> Answer<EntryDeleted> {
+    let Json(RetainedRequest { topic }) = body?;
+    let deleted = context.meta.retained().message(&topic).is_some();
+    if deleted {
+        audit(&actor, format!("deleted the retained message of {}", cut(&topic)));
+        let removal = match context.meta.sessions().has_feature(Feature::SingleRemovals) {
+            true => Command::DeleteRetained(topic.into()),
+            // A subscription in its first seconds gets this as an empty message.
+            false => Command::Retain(RetainedChange { topic: topic.into(), message: None }),
+        };
+        let proposed = context.meta.propose(&removal).await?;
+        context.meta.applied_everywhere(proposed.log_index).await;
+    }
+    Ok(Json(EntryDeleted { deleted }))
+}

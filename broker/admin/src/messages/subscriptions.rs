@@ -1,0 +1,220 @@
+//! Lists and ends Subscriptions.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use axum::extract::State;
+use axum::{Extension, Json};
+use broker_admin_api::{
+    EntryDeleted, Gathered, Listing, Reason, SubscriberSummary, SubscriptionDetail,
+    SubscriptionKey, SubscriptionQuery, SubscriptionSummary,
+};
+use broker_core::durable_sessions::Operation;
+use broker_core::survey::{HeldSubscription, Holder, SubscriptionVisitor, covers_topic};
+use broker_core::types::NodeId;
+use broker_policy::realm::name_of;
+use broker_process::blocking::spawn_blocking;
+use broker_records::Actor;
+use broker_records::audit::cut;
+use serde::{Deserialize, Serialize};
+
+use super::content::{check_topic, is_found};
+use super::page::{Page, Row};
+use super::{AdminContext, Refusal, audit, check_removals, commit, on_worker, scan};
+use crate::paging::limit;
+use crate::peers::{Question, everywhere};
+use crate::route::{Answer, Body};
+
+/// The pause between two looks at whether an engine's proposal is applied, and their number.
+const LOOK_PAUSE: Duration = Duration::from_millis(20);
+const LOOKS_MAX: usize = 400;
+
+/// The names of the brokers.
+#[derive(Clone)]
+pub(super) struct Brokers {
+    own: String,
+    members: BTreeMap<NodeId, String>,
+}
+
+impl Brokers {
+    pub(super) fn of(context: &AdminContext) -> Self {
+        let members = context.meta.status().members.into_iter().map(|one| (one.node, one.name));
+        Self { own: context.links.name().to_owned(), members: members.collect() }
+    }
+
+    /// The broker that has a session's connection, or the session in its memory.
+    pub(super) fn holding(&self, holder: Holder<'_>) -> Option<String> {
+        match holder.node {
+            Some(node) => self.members.get(&node).cloned(),
+            None => (holder.is_connected || !holder.is_durable).then(|| self.own.clone()),
+        }
+    }
+
+    pub(super) fn subscriber(&self, holder: Holder<'_>) -> SubscriberSummary {
+        SubscriberSummary {
+            client_id: holder.client_id.to_owned(),
+            username: name_of(holder.username).map(str::to_owned),
+            broker: self.holding(holder),
+            connected: holder.is_connected,
+            durable: holder.is_durable,
+        }
+    }
+}
+
+pub(super) fn text_bytes(subscriber: &SubscriberSummary) -> usize {
+    subscriber.client_id.len() + subscriber.username.as_ref().map_or(0, String::len)
+}
+
+impl Row for SubscriptionSummary {
+    type Key = (String, String);
+
+    fn key(&self) -> Self::Key {
+        (self.subscriber.client_id.clone(), self.subscription.filter.clone())
+    }
+
+    fn bytes(&self) -> usize {
+        text_bytes(&self.subscriber) + self.subscription.filter.len()
+    }
+}
+
+struct Search {
+    query: SubscriptionQuery,
+    brokers: Brokers,
+    page: Page<SubscriptionSummary>,
+}
+
+impl Search {
+    fn new(context: &AdminContext, query: &SubscriptionQuery, limit: usize) -> Self {
+        Self { query: query.clone(), brokers: Brokers::of(context), page: Page::new(limit) }
+    }
+}
+
+impl SubscriptionVisitor for Search {
+    fn visit(&mut self, HeldSubscription { holder, filter, options, .. }: HeldSubscription<'_>) {
+        let SubscriptionQuery { search, topic, after, .. } = &self.query;
+        let (key, username) = ((holder.client_id, filter), name_of(holder.username));
+        if after.as_ref().is_none_or(|after| key > (&*after.client_id, &*after.filter))
+            && topic.as_ref().is_none_or(|topic| covers_topic(filter, topic))
+            && is_found(search.as_deref(), &[filter, key.0, username.unwrap_or_default()])
+        {
+            let subscription = SubscriptionDetail {
+                filter: filter.to_owned(),
+                qos: options.qos.as_u8(),
+                no_local: options.no_local,
+                retain_as_published: options.retain_as_published,
+            };
+            let subscriber = self.brokers.subscriber(holder);
+            self.page.offer(SubscriptionSummary { subscriber, subscription });
+        }
+    }
+
+    fn is_done_at(&self, client_id: &str) -> bool {
+        self.page.end().is_some_and(|(last, _)| client_id > last.as_str())
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct List(SubscriptionQuery);
+
+impl Question for List {
+    const NAME: &'static str = "subscriptions-list";
+    type Part = Listing<SubscriptionSummary>;
+
+    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, Refusal> {
+        let limit = limit(self.0.limit)?;
+        let new = |_| Search::new(context, &self.0, limit);
+        let searches = scan(context, 0, new, |engine, _, search, from| {
+            engine.show_subscriptions(from, search)
+        });
+        Ok(Page::merged(limit, searches.await?.into_iter().map(|search| search.page.finish())))
+    }
+}
+
+pub(super) async fn list(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+    body: Body<SubscriptionQuery>,
+) -> Answer<Gathered<Listing<SubscriptionSummary>>> {
+    let Json(query) = body?;
+    check_topic("topic", query.topic.as_deref())?;
+    let (limit, store) = (limit(query.limit)?, context.meta.sessions());
+    let first = query.after.as_ref().map(|after| after.client_id.clone()).unwrap_or_default();
+    let mut search = Search::new(&context, &query, limit);
+    let durable = spawn_blocking(move || {
+        store.show_subscriptions(&first, &mut search);
+        search.page.finish()
+    });
+    let (parts, durable) = (everywhere(&context, &actor, List(query)).await?, durable.await?);
+    Ok(Json(parts.joined(|parts| Page::merged(limit, parts.into_values().chain([durable])))))
+}
+
+/// Ends the Subscription of a session that an engine serves.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Delete(SubscriptionKey);
+
+impl Question for Delete {
+    const NAME: &'static str = "subscriptions-delete";
+    type Part = bool;
+
+    async fn answer(self, context: &AdminContext, actor: &Actor) -> Result<bool, Refusal> {
+        for worker in context.workers.iter() {
+            let SubscriptionKey { client_id, filter } = self.0.clone();
+            let deleted = on_worker(worker, move |engine, now, _| {
+                engine.delete_subscription(now, &client_id, &filter)
+            });
+            if deleted.await? {
+                audit_deletion(actor, &self.0);
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
+
+/// The engine of a connected client ends the Subscription itself: its router has a copy, and it alone
+/// knows which messages of a group are sent already.
+pub(super) async fn delete(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+    body: Body<SubscriptionKey>,
+) -> Answer<EntryDeleted> {
+    let Json(key) = body?;
+    let (client_id, filter, store) = (&*key.client_id, &*key.filter, context.meta.sessions());
+    let parts = everywhere(&context, &actor, Delete(key.clone())).await?;
+    let deleted = parts.given.values().any(|deleted| *deleted);
+    let unavailable = |why: String| Err(Refusal::new(Reason::Unavailable, why));
+    for _ in 0..LOOKS_MAX {
+        match (store.is_subscriber_connected(client_id, filter), parts.silent.first()) {
+            (Some(true), _) if deleted => tokio::time::sleep(LOOK_PAUSE).await,
+            (Some(false), _) => {
+                check_removals(&context)?;
+                if !deleted {
+                    audit_deletion(&actor, &key);
+                }
+                return match commit(&context, &Operation::DeleteSubscription { client_id, filter })
+                    .await?
+                {
+                    true => Ok(Json(EntryDeleted { deleted: true })),
+                    false => unavailable("the session has just changed: try again".to_owned()),
+                };
+            }
+            (_, Some(silent)) if !deleted => {
+                let (broker, reason) = (&silent.broker, &silent.reason);
+                return unavailable(format!(
+                    "the broker {broker} may have the client, and {reason}"
+                ));
+            }
+            (Some(true), _) => {
+                return unavailable("the client is connecting: try again".to_owned());
+            }
+            (None, _) => return Ok(Json(EntryDeleted { deleted })),
+        }
+    }
+    let message = "the cluster still has the subscription: it has no quorum, or the client has \
+                   subscribed again";
+    Err(Refusal::new(Reason::Timeout, message))
+}
+
+fn audit_deletion(actor: &Actor, SubscriptionKey { client_id, filter }: &SubscriptionKey) {
+    audit(actor, format!("deleted the subscription of {} to {}", cut(client_id), cut(filter)));
+}

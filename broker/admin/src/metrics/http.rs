@@ -1,0 +1,23 @@
+//! The numbers of publishing by HTTP. There are none without such a listener.
+
+use broker_process::sync::lock;
+
+use super::Metrics;
+use super::page::{Kind, Page, Written};
+
+impl Metrics {
+    pub(super) fn http(&self, page: &mut Page) -> Written {
+        if !self.parts.config.listeners.iter().any(|listener| listener.http_publish) {
+            return Ok(());
+        }
+        let requests = lock(&self.parts.http.requests).clone();
+        let requests: Vec<_> = requests.iter().map(|(it, count)| (it.as_str(), *count)).collect();
+        let help = "Answered requests of HTTP listeners.";
+        page.family(Kind::Counter, "http_requests_total", help, "status", &requests)?;
+        let help = "Messages in those requests.";
+        let messages = Vec::from_iter(lock(&self.parts.http.messages).clone());
+        page.family(Kind::Counter, "http_messages_total", help, "result", &messages)?;
+        let keys = self.parts.meta.sessions().totals().idempotency_keys;
+        page.single(Kind::Gauge, "idempotency_keys", "Keys that the cluster remembers.", keys)
+    }
+}

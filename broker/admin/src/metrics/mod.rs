@@ -1,0 +1,111 @@
+//! `/metrics`: read at each scrape from what the threads publish anyway, so that a scrape costs and
+//! nothing else does.
+//!
+//! Names begin with `mqtt_broker_`; units are base units. Labels are bounded: never a client, a user
+//! or a topic.
+
+mod cluster;
+mod enrolment;
+mod extensions;
+mod forwarded;
+mod http;
+mod hub;
+mod limits;
+mod login_sources;
+mod page;
+mod queues;
+mod revocation_checks;
+mod schemas;
+mod storage;
+mod streams;
+mod workers;
+
+use std::sync::Mutex;
+
+use crate::parts::AdminParts;
+use page::{Kind, Page, Written};
+
+pub(crate) use workers::DROPS;
+
+/// The broker's numbers.
+pub(crate) struct Metrics {
+    parts: AdminParts,
+    sampler: Mutex<queues::Sampler>,
+}
+
+impl Metrics {
+    /// Numbers of these parts.
+    #[must_use]
+    pub(crate) fn new(parts: AdminParts) -> Self {
+        Self { parts, sampler: Mutex::default() }
+    }
+
+    /// All of them in Prometheus' text format; a comment that says why where that can't be.
+    #[must_use]
+    pub(crate) fn text(&self) -> String {
+        let written = self.write().and_then(|page| page.text());
+        written.unwrap_or_else(|error| format!("# {error}\n"))
+    }
+
+    fn write(&self) -> Result<Page, prometheus::Error> {
+        let mut page = Page::new();
+        self.build(&mut page)?;
+        self.traffic(&mut page)?;
+        self.messages(&mut page)?;
+        self.publishes(&mut page)?;
+        self.workers(&mut page)?;
+        self.listeners(&mut page)?;
+        self.http(&mut page)?;
+        self.limits(&mut page)?;
+        self.memory(&mut page)?;
+        self.cluster(&mut page)?;
+        self.cluster_totals(&mut page)?;
+        self.hub(&mut page)?;
+        self.certificates(&mut page)?;
+        self.login_sources(&mut page)?;
+        self.revocation_checks(&mut page)?;
+        self.forwarded(&mut page)?;
+        self.streams(&mut page)?;
+        self.schemas(&mut page)?;
+        self.extensions(&mut page)?;
+        enrolment::write(&mut page)?;
+        Ok(page)
+    }
+
+    fn build(&self, page: &mut Page) -> Written {
+        let version = self.parts.version;
+        page.family(Kind::Gauge, "build_info", "The running binary.", "version", &[(version, 1)])
+    }
+
+    fn certificates(&self, page: &mut Page) -> Written {
+        let status = self.parts.tls.status();
+        let end = |served: Option<&broker_admin_api::ServedCertificate>| {
+            served.and_then(|served| u64::try_from(served.not_after).ok()).unwrap_or(0)
+        };
+        page.family(
+            Kind::Gauge,
+            "certificate_not_after_seconds",
+            "End of validity, Unix time.",
+            "certificate",
+            &[("server", end(status.server.as_ref())), ("peer", end(status.peer.as_ref()))],
+        )?;
+        let revoked = self.parts.tls.revoked().listed().own_entries() as u64;
+        page.single(
+            Kind::Gauge,
+            "revoked_certificates",
+            "Entries of the cluster's list.",
+            revoked,
+        )?;
+        let files = self.parts.tls.file_ends();
+        let files: Vec<_> = files.iter().map(|(file, end)| (file.as_str(), *end)).collect();
+        let help = "The earliest end of validity in a certificate file, Unix time.";
+        page.family(Kind::Gauge, "certificate_file_not_after_seconds", help, "file", &files)?;
+        let failed = u64::from(status.last_reload_error.is_some());
+        page.single(
+            Kind::Gauge,
+            "tls_reload_failed",
+            "1 while the newest files are not in force.",
+            failed,
+        )
+    }
+}

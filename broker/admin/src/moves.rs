@@ -1,0 +1,100 @@
+//! A move of some clients, as it is asked for, paced and told of.
+
+use std::collections::VecDeque;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use axum::extract::State;
+use axum::{Extension, Json};
+use broker_admin_api::AdminRole::Operator;
+use broker_admin_api::{MoveRequest, MoveStatus, Reason, path};
+use broker_cluster::threads::Inspect;
+use broker_process::sync::lock;
+use broker_records::Actor;
+use broker_records::audit::Note;
+use tokio::task::JoinHandle;
+
+use super::AdminContext;
+use super::clients::ask;
+use super::drain::check_rate;
+use super::refusal::Refusal;
+use super::route::{Answer, Body, Route, post};
+use broker_services::audit::acted;
+use broker_services::pacing::Portions;
+
+/// The moves of this process. One is under way at most.
+#[derive(Debug, Default)]
+pub(super) struct Moves {
+    task: Mutex<Option<JoinHandle<()>>>,
+    note: Mutex<Option<String>>,
+    moved: AtomicU64,
+}
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![post(Operator, path::CLIENTS_MOVE, begin, "Moves some clients to other brokers.")]
+}
+
+async fn begin(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+    body: Body<MoveRequest>,
+) -> Answer<MoveStatus> {
+    let Json(mut request) = body?;
+    check_rate(request.clients_per_second)?;
+    if let Some(note) = request.note.take() {
+        if note.len() > MoveRequest::NOTE_BYTES_MAX {
+            let message = format!("note: give at most {} bytes", MoveRequest::NOTE_BYTES_MAX);
+            return Err(Refusal::new(Reason::InvalidField, message));
+        }
+        *lock(&context.moves.note) = Some(note);
+    }
+    let (MoveRequest { clients, clients_per_second, force, .. }, name) =
+        (&request, context.links.name());
+    let was_moving = read(&context).moving;
+    if *clients > 0 {
+        tracing::info!(clients, clients_per_second, force, "a move of clients is asked for");
+        let how = if *force { ", by force" } else { "" };
+        acted(Note::action(actor, format!("began to move {clients} clients from {name}{how}")));
+    } else if was_moving {
+        acted(Note::action(actor, format!("ended a move of clients from {name}")));
+    }
+    let task = (*clients > 0).then(|| tokio::spawn(run(context.clone(), request)));
+    if let Some(before) = std::mem::replace(&mut *lock(&context.moves.task), task) {
+        before.abort();
+    }
+    Ok(Json(read(&context)))
+}
+
+pub(super) fn read(context: &AdminContext) -> MoveStatus {
+    let moves = &context.moves;
+    MoveStatus {
+        moving: lock(&moves.task).as_ref().is_some_and(|task| !task.is_finished()),
+        moved: moves.moved.load(Ordering::Relaxed),
+        absences: context.hub.absences(),
+        note: lock(&moves.note).clone(),
+    }
+}
+
+/// Asks the workers in turn for short steps, so that their other clients are served in between.
+async fn run(context: AdminContext, request: MoveRequest) {
+    // Each worker comes with the number of its places that were looked at.
+    let mut turns: VecDeque<_> = context.workers.iter().map(|worker| (worker, 0)).collect();
+    let mut left = usize::try_from(request.clients).unwrap_or(usize::MAX);
+    let (mut portions, mut interval) = (Portions::default(), Portions::interval());
+    while left > 0 {
+        interval.tick().await;
+        let mut due = portions.next(request.clients_per_second).min(left);
+        left -= due;
+        while due > 0 {
+            let clients_max = due.div_ceil(turns.len().max(1));
+            let Some((worker, looked)) = turns.pop_front() else { return };
+            let question = |reply| Inspect::Move { clients_max, is_forced: request.force, reply };
+            let Ok(step) = ask(worker, question).await else { return };
+            context.moves.moved.fetch_add(step.moved as u64, Ordering::Relaxed);
+            due -= step.moved;
+            if looked + step.looked < step.places {
+                turns.push_back((worker, looked + step.looked));
+            }
+        }
+    }
+}

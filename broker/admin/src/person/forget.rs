@@ -1,0 +1,112 @@
+//! Erases a user's data: first its identity, so that it can't make more, and last its name.
+//! Every step may be repeated.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use axum::extract::State;
+use axum::{Extension, Json};
+use broker_admin_api::{Forgotten, PersonCursor, PersonRequest, PersonStep};
+use broker_core::cluster_state::Command;
+use broker_core::durable_sessions::{Operation, OperationOutcome};
+use broker_core::retained::RetainedChange;
+use broker_policy::{Edit, Policy, RecordKey};
+use broker_process::blocking::spawn_blocking;
+use broker_records::audit::{Erasure, Note, cut};
+use broker_records::{Actor, Owner};
+use futures::future::try_join_all;
+
+use super::{AdminContext, Answer, Body, Refusal, ask, checked, search};
+use broker_cluster::threads::{Clock, Inspect};
+use broker_services::audit;
+
+pub(crate) async fn forget(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+    body: Body<PersonRequest>,
+) -> Answer<Forgotten> {
+    let (request, started) = (checked(&context, body)?, Instant::now());
+    let name = &request.username;
+    let (shown, broker) = (cut(name), context.links.name());
+    audit::acted(Note::action(actor.clone(), format!("forgot {shown} on {broker}")));
+    if request.after.is_none() {
+        let edited = context.records.edit(&actor, |policy| (removal(policy, name), ())).await?;
+        context.records.enforced(edited.serial).await;
+        context.logins.forget(name);
+    }
+    let mut step = search::start(&request).step;
+    while let Some(next) = erase(&context, &request, step).await? {
+        step = next;
+        if started.elapsed() > search::PAGE_TIME {
+            return Ok(Json(Forgotten { next: Some(PersonCursor { step, skip: 0 }) }));
+        }
+    }
+    let term = request.audit_term_seconds.unwrap_or(PersonRequest::AUDIT_TERM_SECONDS);
+    let erasure = Erasure { name: shown, term_millis: term.saturating_mul(1_000) };
+    audit::erase(&context.records, erasure).await?;
+    Ok(Json(Forgotten { next: None }))
+}
+
+/// A record from an object or a file stays: its owner would bring it back.
+fn removal(policy: &Policy, name: &str) -> Edit {
+    let key = RecordKey::client(name);
+    match policy.records().ownership(&key).map(|ownership| ownership.owner) {
+        Some(owner @ (Owner::Dynsec | Owner::Console)) => Edit::new(owner).remove(key),
+        Some(Owner::Operator | Owner::File) | None => Edit::new(Owner::Console),
+    }
+}
+
+/// Erases the data of one step, and returns the next step.
+async fn erase(
+    context: &AdminContext,
+    request: &Arc<PersonRequest>,
+    step: PersonStep,
+) -> Result<Option<PersonStep>, Refusal> {
+    match step {
+        PersonStep::Memory(number, from) => {
+            let Some(worker) = context.workers.get(number) else {
+                return Ok((!request.local_only).then_some(PersonStep::Pending));
+            };
+            let next = ask(worker, |to| Inspect::Forget(Arc::clone(request), from, to)).await?;
+            Ok(Some(search::next_in_memory(number, next)))
+        }
+        PersonStep::Pending => {
+            let (store, person) = (context.meta.sessions(), Arc::clone(request));
+            let find =
+                move || [store.will_erasures(&person), store.delayed_erasures(&person)].concat();
+            for erasures in spawn_blocking(find).await? {
+                commit(context, erasures).await?;
+            }
+            let topics = request.topics.iter().map(String::as_str).collect();
+            let mut operation = Vec::new();
+            let _ =
+                Operation::Forget { username: &request.username, topics }.encode(&mut operation);
+            Ok(Some(if commit(context, operation).await? { search::FIRST_QUEUE } else { step }))
+        }
+        PersonStep::Queues(shard, ref client_id, seq) => {
+            let search = search::queues(context, request, shard, client_id.clone(), seq).await?;
+            // A client that connected meanwhile has its queue searched again.
+            Ok(if commit(context, search.withdrawals).await? { search.next } else { Some(step) })
+        }
+        PersonStep::Retained(..) => {
+            let (found, next) = search::step(context, request, step).await?;
+            let mut removals = Vec::new();
+            for (_, message) in found {
+                let change = RetainedChange { topic: message.topic().into(), message: None };
+                removals.push(context.meta.propose(&Command::Retain(change)));
+            }
+            try_join_all(removals).await?;
+            Ok(next)
+        }
+    }
+}
+
+/// Whether no operation was stale.
+async fn commit(context: &AdminContext, operations: Vec<u8>) -> Result<bool, Refusal> {
+    if operations.is_empty() {
+        return Ok(true);
+    }
+    let proposed = context.meta.propose_sessions(Clock::start().now(), operations.into()).await?;
+    context.meta.applied_here(proposed.log_index).await;
+    Ok(!proposed.outcomes.contains(&OperationOutcome::Stale))
+}

@@ -1,0 +1,133 @@
+//! Users, groups and roles: lists, single records and edits.
+//!
+//! All of it runs on threads that may block. A search reads a snapshot, so it holds no lock. An edit
+//! goes on if the caller hangs up.
+
+mod change;
+mod manifest;
+mod read;
+mod schema_manifest;
+mod spec;
+mod view;
+
+use axum::extract::State;
+use axum::{Extension, Json};
+use broker_admin_api::AdminRole::{Administrator, Viewer};
+use broker_admin_api::{
+    GroupEdit, PasswordEdit, Reason, RightsChanged, RightsList, RightsName, RightsQuery,
+    RightsRecord, RoleEdit, UserEdit, path,
+};
+use broker_policy::{Edit, PasswordHash, Policy};
+use broker_process::blocking::spawn_blocking;
+use broker_records::{Actor, Owner};
+use tokio::runtime::Handle;
+
+use super::AdminContext;
+use super::refusal::Refusal;
+use super::route::{Answer, Body, Route, post};
+use change::{Change, Wish};
+
+pub use view::{FileTerms, RightsFiles};
+pub(super) use view::{View, with_view};
+
+/// CONNECT can carry no longer one. Spec: MQTT 5.0 section 3.1.3.6.
+const PASSWORD_BYTES_MAX: usize = 65_535;
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        post(Viewer, path::RIGHTS_LIST, list, "A page of users, groups or roles."),
+        post(Viewer, path::RIGHTS_READ, read, "One user, group or role, without hashes."),
+        post(Administrator, path::RIGHTS_USERS, put_user, "Creates or changes a user."),
+        post(Administrator, path::RIGHTS_GROUPS, put_group, "Creates or changes a group."),
+        post(Administrator, path::RIGHTS_ROLES, put_role, "Creates or changes a role."),
+        post(Administrator, path::RIGHTS_REMOVE, remove, "Removes a user, a group or a role."),
+    ]
+}
+
+async fn list(State(context): State<AdminContext>, body: Body<RightsQuery>) -> Answer<RightsList> {
+    let Json(query) = body?;
+    with_view(&context, move |view| view.list(&query)).await.map(Json)
+}
+
+async fn read(State(context): State<AdminContext>, body: Body<RightsName>) -> Answer<RightsRecord> {
+    let Json(RightsName { kind, name }) = body?;
+    with_view(&context, move |view| view.read(&spec::key(kind, &name))).await.map(Json)
+}
+
+async fn put_user(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+    body: Body<UserEdit>,
+) -> Answer<RightsChanged> {
+    let Json(UserEdit { user, password, version }) = body?;
+    let password = match password {
+        PasswordEdit::Keep => None,
+        PasswordEdit::Remove => Some(None),
+        PasswordEdit::Set(text) => Some(Some(spawn_blocking(move || hash(&text)).await??)),
+    };
+    commit(context, actor, Change { wish: Wish::User(user, password), version }).await
+}
+
+fn hash(password: &str) -> Result<PasswordHash, Refusal> {
+    if !(1..=PASSWORD_BYTES_MAX).contains(&password.len()) {
+        let message =
+            format!("a password has 1 to {PASSWORD_BYTES_MAX} bytes; for none, remove it");
+        return Err(Refusal::new(Reason::InvalidField, message));
+    }
+    let salt = ring::rand::generate(&ring::rand::SystemRandom::new());
+    let salt = salt.map_err(|_| Refusal::new(Reason::Internal, "there are no random numbers"))?;
+    Ok(broker_control::hash_password(password, &salt.expose()))
+}
+
+async fn put_group(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+    body: Body<GroupEdit>,
+) -> Answer<RightsChanged> {
+    let Json(GroupEdit { group, version }) = body?;
+    commit(context, actor, Change { wish: Wish::Group(group), version }).await
+}
+
+async fn put_role(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+    body: Body<RoleEdit>,
+) -> Answer<RightsChanged> {
+    let Json(RoleEdit { role, version }) = body?;
+    commit(context, actor, Change { wish: Wish::Role(role), version }).await
+}
+
+async fn remove(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+    body: Body<RightsName>,
+) -> Answer<RightsChanged> {
+    let Json(RightsName { kind, name }) = body?;
+    let wish = Wish::Removal(spec::key(kind, &name));
+    commit(context, actor, Change { wish, version: None }).await
+}
+
+/// Stores the change where its record lives, and waits until it is enforced. The commit audits it.
+async fn commit(context: AdminContext, actor: Actor, change: Change) -> Answer<RightsChanged> {
+    let (records, files) = (context.records.clone(), context.files.clone());
+    let store = move |view: View| {
+        view.check_switch()?;
+        if let Some(files) = files.filter(|_| view.belongs_in_document(&change.key())) {
+            let plan = |document: &Policy| view.plan(&change, &records.current(), Some(document));
+            return files.edit(&actor, &plan).map(|()| Vec::new());
+        }
+        let plan = |policy: &Policy| match view.plan(&change, policy, None) {
+            Ok(edit) => (edit, Ok(())),
+            Err(refusal) => (Edit::new(Owner::Console), Err(refusal)),
+        };
+        Handle::current().block_on(async {
+            let edited = records.edit(&actor, plan).await?;
+            edited.value?;
+            Ok(records.enforced(edited.serial).await)
+        })
+    };
+    Ok(Json(RightsChanged { unconfirmed_brokers: with_view(&context, store).await? }))
+}
+
+#[cfg(test)]
+mod tests;

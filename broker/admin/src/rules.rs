@@ -1,0 +1,112 @@
+//! The status of rules, sinks and bridges, and their dead letters.
+
+use axum::extract::State;
+use axum::{Extension, Json};
+use broker_admin_api::AdminRole::{Administrator, Operator, Viewer};
+use broker_admin_api::{
+    DeadLetterList, DeadLetterRequest, DeadLettersTaken, Gathered, IntegrationList,
+    IntegrationStatus, Reason, path,
+};
+use broker_records::Actor;
+use broker_records::audit::Note;
+use serde::{Deserialize, Serialize};
+
+use super::AdminContext;
+use super::peers::{Question, Served, everywhere};
+use super::refusal::Refusal;
+use super::route::{Answer, Body, Route, get, post};
+use broker_kinds::integrations::{DeadLetterError, Disposal};
+
+/// A list of dead letters shows payloads, and a discard loses them.
+pub(super) fn routes() -> Vec<Route> {
+    let disposing = |disposal| move |state, actor, body| dispose(disposal, state, actor, body);
+    let (replay, discard) = (disposing(Disposal::Replay), disposing(Disposal::Discard));
+    vec![
+        get(Viewer, path::INTEGRATIONS, status, "Rules, sinks and bridges on this broker."),
+        get(Viewer, path::ALL_INTEGRATIONS, all, "Rules, sinks and bridges in the cluster."),
+        post(Operator, path::DEAD_LETTERS_REPLAY, replay, "Queues dead letters again."),
+        post(Administrator, path::DEAD_LETTERS_LIST, list, "The oldest dead letters."),
+        post(Administrator, path::DEAD_LETTERS_DISCARD, discard, "Discards dead letters."),
+    ]
+}
+
+pub(super) fn questions() -> Vec<Served> {
+    vec![Served::of::<Statuses>()]
+}
+
+#[derive(Serialize, Deserialize)]
+struct Statuses;
+
+impl Question for Statuses {
+    const NAME: &'static str = "integrations";
+    type Part = Vec<IntegrationStatus>;
+
+    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, Refusal> {
+        Ok(context.integrations.status())
+    }
+}
+
+async fn status(State(context): State<AdminContext>) -> Json<Vec<IntegrationStatus>> {
+    Json(context.integrations.status())
+}
+
+async fn all(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+) -> Answer<Gathered<IntegrationList>> {
+    let parts = everywhere(&context, &actor, Statuses).await?;
+    Ok(Json(parts.joined(|given| IntegrationList {
+        integrations: IntegrationStatus::merge(given.values().flatten()),
+    })))
+}
+
+async fn list(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+    body: Body<DeadLetterRequest>,
+) -> Answer<DeadLetterList> {
+    let Json(request) = body?;
+    let list = context.integrations.dead_letters(&request).await?;
+    let (kind, name) = (request.kind.as_str(), request.name);
+    broker_services::audit::acted(Note::action(
+        actor,
+        format!("read the dead letters of the {kind} {name}"),
+    ));
+    Ok(Json(list))
+}
+
+async fn dispose(
+    disposal: Disposal,
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+    body: Body<DeadLetterRequest>,
+) -> Answer<DeadLettersTaken> {
+    let Json(request) = body?;
+    // The task goes on if the caller hangs up, so no letter is left in both queues.
+    let task = tokio::spawn(async move {
+        let result = context.integrations.dispose(&request, disposal).await;
+        let count = match &result {
+            Ok(DeadLettersTaken { taken: 0, .. }) | Err(DeadLetterError::Unknown { .. }) => {
+                return result;
+            }
+            Ok(DeadLettersTaken { taken, .. }) => taken.to_string(),
+            Err(DeadLetterError::Feed(_)) => "an unknown number of".to_owned(),
+        };
+        let verb = if disposal == Disposal::Replay { "replayed" } else { "discarded" };
+        let (kind, name) = (request.kind.as_str(), request.name);
+        let detail = format!("{verb} {count} dead letters of the {kind} {name}");
+        broker_services::audit::acted(Note::action(actor, detail));
+        result
+    });
+    Ok(Json(task.await??))
+}
+
+impl From<DeadLetterError> for Refusal {
+    fn from(error: DeadLetterError) -> Self {
+        let reason = match error {
+            DeadLetterError::Unknown { .. } => Reason::InvalidField,
+            DeadLetterError::Feed(_) => Reason::Unavailable,
+        };
+        Self::new(reason, error.to_string())
+    }
+}

@@ -1,0 +1,146 @@
+//! Schemas in the whole cluster, and their flagged messages.
+
+mod describe;
+mod trial;
+
+use axum::extract::State;
+use axum::{Extension, Json};
+use broker_admin_api::AdminRole::{Administrator, Operator, Viewer};
+use broker_admin_api::{
+    DeadLettersTaken, FlaggedList, FlaggedRequest, Gathered, IntegrationStatus, NameRequest,
+    Reason, SchemaDetail, SchemaList, path,
+};
+use broker_core::feed::FeedError;
+use broker_process::blocking::spawn_blocking;
+use broker_records::audit::{Note, cut};
+use broker_records::{Actor, RecordKey};
+use broker_schema::SchemaRecord;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::AdminContext;
+use super::peers::{Question, Served, everywhere};
+use super::refusal::Refusal;
+use super::rights::with_view;
+use super::route::{Answer, Body, Route, get, post};
+use super::rule_trial::in_turn;
+use describe::Reports;
+
+/// A trial sees only its caller's messages. A decoded payload may get names from other messages.
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        get(Viewer, path::SCHEMAS, list, "The schemas, with their counters."),
+        post(Viewer, path::SCHEMAS_READ, read, "One schema, with its last failures."),
+        get(Viewer, path::SCHEMAS_ASYNCAPI, asyncapi, "The topics with schemas, as AsyncAPI 3."),
+        post(Viewer, path::SCHEMAS_TEST, trial::test, "Tries a draft on the given messages."),
+        post(Viewer, path::SCHEMAS_INFER, trial::infer, "A schema that the given messages fit."),
+        post(Operator, path::SCHEMAS_DECODE, trial::decode, "A binary payload as JSON."),
+        post(Operator, path::FLAGGED_LIST, flagged, "The oldest flagged messages."),
+        post(Administrator, path::FLAGGED_DISCARD, discard, "Discards flagged messages."),
+    ]
+}
+
+pub(super) fn questions() -> Vec<Served> {
+    vec![Served::of::<Statuses>()]
+}
+
+/// This broker's status of one schema, or of all.
+pub(super) fn own(context: &AdminContext, only: Option<&str>) -> Vec<IntegrationStatus> {
+    context.schemas.status(&context.meta, &context.integrations, only)
+}
+
+#[derive(Serialize, Deserialize)]
+struct Statuses {
+    only: Option<String>,
+}
+
+impl Question for Statuses {
+    const NAME: &'static str = "schemas";
+    type Part = Vec<IntegrationStatus>;
+
+    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, Refusal> {
+        let context = context.clone();
+        Ok(spawn_blocking(move || own(&context, self.only.as_deref())).await?)
+    }
+}
+
+async fn list(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+) -> Answer<Gathered<SchemaList>> {
+    let parts = everywhere(&context, &actor, Statuses { only: None }).await?;
+    let (given, silent) = (parts.given, parts.silent);
+    let join = move |view| Ok(SchemaList { schemas: Reports::of(&given).summaries(&view) });
+    Ok(Json(Gathered { answer: with_view(&context, join).await?, silent }))
+}
+
+async fn read(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+    body: Body<NameRequest>,
+) -> Answer<Gathered<SchemaDetail>> {
+    let Json(NameRequest { name }) = body?;
+    known(&context, &name)?;
+    let parts = everywhere(&context, &actor, Statuses { only: Some(name.clone()) }).await?;
+    let (given, silent) = (parts.given, parts.silent);
+    let join = move |view| Reports::of(&given).detail(&view, &name).ok_or_else(|| missing(&name));
+    Ok(Json(Gathered { answer: with_view(&context, join).await?, silent }))
+}
+
+async fn asyncapi(State(context): State<AdminContext>) -> Answer<Value> {
+    let (schemas, cluster) = (context.schemas.current(), context.config.cluster.as_ref());
+    let title = cluster.map_or(context.links.name(), |cluster| &cluster.name).to_owned();
+    let write = move || {
+        let usable = schemas.all().iter().filter(|schema| schema.problem().is_none());
+        broker_schema::asyncapi(&title, usable.map(|schema| schema.spec()))
+    };
+    in_turn(write).await.map(Json)
+}
+
+async fn flagged(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+    body: Body<FlaggedRequest>,
+) -> Answer<FlaggedList> {
+    let Json(request) = body?;
+    known(&context, &request.name)?;
+    let list = context.integrations.flagged(&request).await.map_err(unavailable)?;
+    let detail = format!("read the flagged messages of the schema {}", request.name);
+    broker_services::audit::acted(Note::action(actor, detail));
+    Ok(Json(list))
+}
+
+async fn discard(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+    body: Body<FlaggedRequest>,
+) -> Answer<DeadLettersTaken> {
+    let Json(request) = body?;
+    known(&context, &request.name)?;
+    // The task goes on if the caller hangs up, so the audit has every discard.
+    let task = tokio::spawn(async move {
+        let result = context.integrations.discard_flagged(&request).await;
+        let count = match &result {
+            Ok(DeadLettersTaken { taken: 0, .. }) => return result,
+            Ok(DeadLettersTaken { taken, .. }) => taken.to_string(),
+            Err(_) => "an unknown number of".to_owned(),
+        };
+        let detail = format!("discarded {count} flagged messages of the schema {}", request.name);
+        broker_services::audit::acted(Note::action(actor, detail));
+        result
+    });
+    Ok(Json(task.await?.map_err(unavailable)?))
+}
+
+fn known(context: &AdminContext, name: &str) -> Result<(), Refusal> {
+    let key = RecordKey::of::<SchemaRecord>(name);
+    context.records.current().records().get(&key).map(drop).ok_or_else(|| missing(name))
+}
+
+fn missing(name: &str) -> Refusal {
+    Refusal::new(Reason::NotFound, format!("there is no schema {:?}", cut(name)))
+}
+
+fn unavailable(error: FeedError) -> Refusal {
+    Refusal::new(Reason::Unavailable, error.to_string())
+}

@@ -1,0 +1,145 @@
+//! Tries a draft, infers a schema and decodes a payload. They take turns with the trials of rules.
+
+use axum::Json;
+use axum::extract::State;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use broker_admin_api::{
+    DecodeRequest, Decoded, InferRequest, Inferred, Reason, RuleSample, SchemaDefinition,
+    SchemaFormat, SchemaMistake, SchemaTestRequest, SchemaTestResult,
+};
+use broker_config::{ProtobufSchema, SchemaSpec, SchemaText, SchemaVersion, SparkplugSchema};
+use broker_schema::{Mistake, Schema, format_name};
+use broker_sql::Meter;
+
+use super::missing;
+use crate::AdminContext;
+use crate::refusal::Refusal;
+use crate::rights::with_view;
+use crate::route::{Answer, Body};
+use crate::rule_trial::in_turn;
+
+const MESSAGES_MAX: usize = 100;
+/// The name of a schema that doesn't exist yet.
+const NEW_NAME: &str = "new-schema";
+
+/// The topic and the payload of each message.
+type Samples = Vec<(String, Vec<u8>)>;
+
+pub(super) async fn test(
+    State(context): State<AdminContext>,
+    body: Body<SchemaTestRequest>,
+) -> Answer<SchemaTestResult> {
+    let Json(SchemaTestRequest { name, topics, definition, messages }) = body?;
+    let (samples, schemas) = (samples(messages)?, context.schemas.current());
+    let before = name.map(|name| schemas.get(&name).cloned().ok_or_else(|| missing(&name)));
+    let before = before.transpose()?;
+    let new = || SchemaSpec { name: NEW_NAME.to_owned(), ..SchemaSpec::default() };
+    let mut spec = before.as_ref().map_or_else(new, |before| before.spec().clone());
+    if !topics.is_empty() {
+        spec.topics = topics;
+    }
+    spec.versions.push(next_version(&spec, definition));
+    let trial = move || (try_draft(&spec, before.as_deref(), &samples), spec);
+    match in_turn(trial).await? {
+        (Ok(result), spec) => {
+            let manifest = with_view(&context, move |view| Ok(view.schema_manifest(&spec))).await?;
+            Ok(Json(SchemaTestResult { manifest, ..result }))
+        }
+        (Err(Mistake { place, message }), _) => {
+            let (line, column) = place.unzip();
+            let error = Some(SchemaMistake { line, column, message });
+            Ok(Json(SchemaTestResult { error, ..SchemaTestResult::default() }))
+        }
+    }
+}
+
+/// A draft of Protobuf gets the imports and settings of the newest version in that format.
+fn next_version(spec: &SchemaSpec, definition: SchemaDefinition) -> SchemaVersion {
+    let SchemaDefinition { format, source, message } = definition;
+    let highest = spec.versions.iter().map(|version| version.version).max().unwrap_or(0);
+    let mut next = SchemaVersion { version: highest.saturating_add(1), ..SchemaVersion::default() };
+    match format {
+        SchemaFormat::JsonSchema => next.json_schema = Some(SchemaText { source, file: None }),
+        SchemaFormat::Avro => next.avro = Some(SchemaText { source, file: None }),
+        SchemaFormat::SparkplugB => next.sparkplug_b = Some(SparkplugSchema::default()),
+        SchemaFormat::Protobuf => {
+            let earlier = spec.versions.iter().filter(|version| version.protobuf.is_some());
+            let newest = earlier.max_by_key(|version| version.version);
+            let newest = newest.and_then(|version| version.protobuf.clone()).unwrap_or_default();
+            let descriptor_set = String::new();
+            next.protobuf = Some(ProtobufSchema { source, message, descriptor_set, ..newest });
+        }
+    }
+    next
+}
+
+/// Judges the last version of the spec.
+fn try_draft(
+    spec: &SchemaSpec,
+    before: Option<&Schema>,
+    samples: &Samples,
+) -> Result<SchemaTestResult, Mistake> {
+    let versions = spec.versions.last().cloned().into_iter().collect();
+    let (name, topics) = (spec.name.clone(), spec.topics.clone());
+    let alone = SchemaSpec { name, topics, versions, ..SchemaSpec::default() };
+    let draft = Schema::compile(&alone).map_err(|error| error.mistake)?;
+    let misfit = |(topic, payload): &(String, Vec<u8>)| draft.check(topic, payload).err();
+    let misfits =
+        samples.iter().map(|sample| Some(misfit(sample)?.reason().reveal().to_owned())).collect();
+    let mut result = SchemaTestResult { misfits, warnings: draft.doubts(), ..Default::default() };
+    let Some(before) = before else { return Ok(result) };
+    match Schema::compile(spec).and_then(|whole| whole.compatibility(Some(before))) {
+        Ok(warnings) => {
+            let known = before.compatibility(None).unwrap_or_default();
+            result.warnings = warnings.into_iter().filter(|it| !known.contains(it)).collect();
+        }
+        Err(error) => result.incompatible = Some(error.mistake.to_string()),
+    }
+    Ok(result)
+}
+
+pub(super) async fn infer(body: Body<InferRequest>) -> Answer<Inferred> {
+    let Json(InferRequest { messages }) = body?;
+    let samples = samples(messages)?;
+    let inferred = in_turn(move || broker_schema::infer(samples)).await?;
+    inferred.map(Json).ok_or_else(|| invalid("send at least one message of JSON or Sparkplug B"))
+}
+
+pub(super) async fn decode(
+    State(context): State<AdminContext>,
+    body: Body<DecodeRequest>,
+) -> Answer<Option<Decoded>> {
+    let Json(DecodeRequest { topic, payload_base64 }) = body?;
+    let (payload, schemas) = (payload(&payload_base64)?, context.schemas.current());
+    let read = move || {
+        let Ok(read) = schemas.decode(&topic, &payload) else {
+            return sparkplug(&topic, &payload);
+        };
+        (read.format != SchemaFormat::JsonSchema).then(|| read.into())
+    };
+    in_turn(read).await.map(Json)
+}
+
+/// The topic tells Sparkplug B, so it needs no schema. People also want to read what breaks its rules.
+fn sparkplug(topic: &str, payload: &[u8]) -> Option<Decoded> {
+    topic.strip_prefix("spBv1.0/")?;
+    let value = broker_sql::sparkplug::decode(payload, &Meter::for_rule(payload.len(), 1)).ok()?;
+    let read_by = format_name(SchemaFormat::SparkplugB).to_owned();
+    Some(Decoded { read_by, json: value.to_json() })
+}
+
+fn samples(messages: Vec<RuleSample>) -> Result<Samples, Refusal> {
+    if messages.len() > MESSAGES_MAX {
+        return Err(invalid(format!("send at most {MESSAGES_MAX} messages at a time")));
+    }
+    messages.into_iter().map(|it| Ok((it.topic, payload(&it.payload_base64)?))).collect()
+}
+
+fn payload(base64: &str) -> Result<Vec<u8>, Refusal> {
+    STANDARD.decode(base64).map_err(|why| invalid(format!("payload_base64 is not Base64: {why}")))
+}
+
+fn invalid(why: impl ToString) -> Refusal {
+    Refusal::new(Reason::InvalidField, why.to_string())
+}

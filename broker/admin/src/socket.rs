@@ -1,0 +1,83 @@
+//! A stand-alone broker serves the admin API on a Unix socket in its data folder, to its own user and
+//! to root.
+
+use std::fs::{self, Permissions};
+use std::io;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+
+use broker_services::http::{ACCEPT_PAUSE, OPEN_HEAD_TIMEOUT, requests};
+use tokio::net::UnixListener;
+use tokio::task::JoinSet;
+
+use super::AdminContext;
+use super::guard::{Peer, Proof};
+use super::routes::routes;
+use super::serve::with_peer;
+
+/// Connections at the same time. Further ones wait.
+const CONNECTIONS_MAX: usize = 8;
+
+/// Where the socket is.
+pub fn socket_path(data_dir: &Path) -> PathBuf {
+    data_dir.join("admin.sock")
+}
+
+/// Opens the socket with the console, or the first integration, schema or extension. Serves until it is dropped.
+pub async fn serve_socket(path: PathBuf, has_console: bool, context: AdminContext) {
+    if !has_console {
+        tokio::select! {
+            () = context.integrations.any() => {}
+            () = context.schemas.any() => {}
+            () = context.extensions.any() => {}
+        }
+    }
+    let file = SocketFile(path);
+    let path = file.0.display();
+    match bind(&file.0) {
+        Ok(listener) => {
+            tracing::info!(%path, "the socket of the admin API is open");
+            accept(listener, context).await;
+        }
+        Err(error) => {
+            tracing::warn!(%path, %error, "the socket of the admin API can't be opened");
+            std::future::pending::<()>().await;
+        }
+    }
+}
+
+fn bind(path: &Path) -> io::Result<UnixListener> {
+    // This process has locked the folder, so a socket there is left from a crash.
+    let _ = fs::remove_file(path);
+    let listener = UnixListener::bind(path)?;
+    fs::set_permissions(path, Permissions::from_mode(0o600))?;
+    Ok(listener)
+}
+
+async fn accept(listener: UnixListener, context: AdminContext) {
+    let (router, mut open) = (routes(context), JoinSet::new());
+    loop {
+        if open.len() >= CONNECTIONS_MAX {
+            open.join_next().await;
+        }
+        let Ok((socket, _)) = listener.accept().await else {
+            tokio::time::sleep(ACCEPT_PAUSE).await;
+            continue;
+        };
+        // Somebody may have connected before the file had its mode.
+        let allowed = [0, rustix::process::geteuid().as_raw()];
+        if let Some(peer) = socket.peer_cred().ok().filter(|peer| allowed.contains(&peer.uid())) {
+            let peer = Peer::new(None, Some(Proof::User(peer.uid())));
+            open.spawn(requests(socket, with_peer(&router, peer), OPEN_HEAD_TIMEOUT));
+        }
+    }
+}
+
+/// Removes the file when it is dropped.
+struct SocketFile(PathBuf);
+
+impl Drop for SocketFile {
+    fn drop(&mut self) {
+        let _ = fs::remove_file(&self.0);
+    }
+}

@@ -1,0 +1,60 @@
+//! Rewinds and deletes the groups of a stream.
+
+use axum::extract::State;
+use axum::{Extension, Json};
+use broker_admin_api::{
+    EntryDeleted, Reason, StreamGroupRequest, StreamGroupStatus, StreamRewindRequest,
+};
+use broker_core::durable_sessions::{Operation, ReadingOperation};
+use broker_records::Actor;
+use broker_records::audit::cut;
+
+use super::scan::Scan;
+use crate::AdminContext;
+use crate::messages::{audit, commit};
+use crate::refusal::Refusal;
+use crate::route::{Answer, Body};
+
+pub(super) async fn rewind(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+    body: Body<StreamRewindRequest>,
+) -> Answer<StreamGroupStatus> {
+    let Json(StreamRewindRequest { name, group, start }) = body?;
+    let scan = Scan::of(&context, &name, None)?;
+    let (ids, end) = (scan.range(Some(&start), None)?, scan.stats.bounds.end);
+    find(&context, &name, &group)?;
+    let first = scan.aside(move |scan| scan.walk(&ids, None, |_| false)).await?;
+    let offset = first.map_or(end, |(_, offset)| offset);
+    audit(&actor, format!("rewound the group {} of the stream {name} to {start}", cut(&group)));
+    let rewind = ReadingOperation::Rewind { stream: &name, group: &group, offset };
+    let is_done = commit(&context, &Operation::Reading(rewind)).await?;
+    let status = find(&context, &name, &group)?;
+    let lost = || Refusal::new(Reason::Unavailable, "the group has not moved: try again");
+    is_done.then_some(Json(status)).ok_or_else(lost)
+}
+
+pub(super) async fn delete(
+    State(context): State<AdminContext>,
+    Extension(actor): Extension<Actor>,
+    body: Body<StreamGroupRequest>,
+) -> Answer<EntryDeleted> {
+    let Json(StreamGroupRequest { name, group }) = body?;
+    let Ok(status) = find(&context, &name, &group) else {
+        return Ok(Json(EntryDeleted { deleted: false }));
+    };
+    if status.declared {
+        let message = format!("the stream's definition lists {group:?}: remove it there first");
+        return Err(Refusal::new(Reason::OwnedByAnother, message));
+    }
+    audit(&actor, format!("deleted the group {} of the stream {name}", cut(&group)));
+    let deletion = ReadingOperation::DeleteGroup { stream: &name, group: &group };
+    Ok(Json(EntryDeleted { deleted: commit(&context, &Operation::Reading(deletion)).await? }))
+}
+
+fn find(context: &AdminContext, name: &str, group: &str) -> Result<StreamGroupStatus, Refusal> {
+    let found = context.integrations.stream_groups(name).into_iter().find(|it| it.name == group);
+    found.ok_or_else(|| {
+        Refusal::new(Reason::NotFound, format!("the stream {name} has no group {:?}", cut(group)))
+    })
+}

@@ -1,0 +1,142 @@
+//! Walks a range of a stream, on a thread that may block.
+
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+use broker_admin_api::Reason;
+use broker_cluster::streams::Streams;
+use broker_config::stream_address::Start;
+use broker_core::streams::{Item, Read, StreamStats};
+use broker_core::topic::matches;
+use broker_core::types::Millis;
+use broker_process::blocking::spawn_blocking;
+use broker_records::Actor;
+use broker_records::audit::{Note, cut};
+use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+
+use crate::AdminContext;
+use crate::console::invalid;
+use crate::messages::content::check_filter;
+use crate::refusal::Refusal;
+
+/// How long a chunk may take to come from the disk, or from a peer.
+const LOAD_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// So many searches run at a time. Others wait.
+static TURNS: Semaphore = Semaphore::const_new(2);
+
+/// The messages of one stream that match a filter, as of one moment.
+pub(super) struct Scan {
+    streams: Streams,
+    runtime: Handle,
+    name: String,
+    filter: Option<String>,
+    pub(super) stats: StreamStats,
+    pub(super) now: Millis,
+}
+
+impl Scan {
+    pub(super) fn of(
+        context: &AdminContext,
+        name: &str,
+        filter: Option<String>,
+    ) -> Result<Self, Refusal> {
+        check_filter(filter.as_deref())?;
+        let (streams, now) = (context.integrations.streams(), context.meta.now());
+        let stats = streams.store().stats(name).ok_or_else(|| unknown(name))?;
+        Ok(Self { streams, runtime: Handle::current(), name: name.to_owned(), filter, stats, now })
+    }
+
+    /// The identifiers between a request's `start` and `end`, up to the newest message.
+    pub(super) fn range(
+        &self,
+        start: Option<&str>,
+        end: Option<&str>,
+    ) -> Result<Range<u64>, Refusal> {
+        let (now, new) = (self.now.0, self.stats.bounds.last_id + 1);
+        let start = start.map_or(Ok(Start::First), |text| text.parse::<Start>()?.reached_at(now));
+        let start = start.map_err(|error| invalid(format!("the start is invalid: {error}")))?;
+        let end = end.map_or(Ok(Start::New), str::parse);
+        let end = end.map_err(|error| invalid(format!("the end is invalid: {error}")))?;
+        Ok(start.least_id(now).unwrap_or(new)..end.least_id(now).unwrap_or(new).min(new))
+    }
+
+    /// Notes in the audit trail that the caller reads `what`.
+    pub(super) fn audit(&self, actor: Actor, what: &str) {
+        let (name, filter) = (&self.name, cut(self.filter.as_deref().unwrap_or("#")));
+        let detail = format!("read {what} of {filter} in the stream {name}");
+        broker_services::audit::looked(Note::action(actor, detail));
+    }
+
+    /// Runs a search on another thread, when it is its turn.
+    pub(super) async fn aside<T: Send + 'static>(
+        self,
+        search: impl FnOnce(&Self) -> Result<T, Refusal> + Send + 'static,
+    ) -> Result<T, Refusal> {
+        let turn = TURNS.acquire().await;
+        let work = move || {
+            let _turn = turn;
+            search(&self)
+        };
+        spawn_blocking(work).await?
+    }
+
+    /// Offers the messages to `take`, until it declines one or the `deadline` has passed. Gives the
+    /// identifier and the offset of the message at which it stopped, if that is before the end of `ids`.
+    pub(super) fn walk(
+        &self,
+        ids: &Range<u64>,
+        deadline: Option<Instant>,
+        mut take: impl FnMut(Item<'_>) -> bool,
+    ) -> Result<Option<(u64, u64)>, Refusal> {
+        let (mut offset, mut has_moved) = (self.seek(ids.start), false);
+        loop {
+            let page = match self.read(offset)? {
+                Read::Page(page) if page.incarnation() == self.stats.bounds.incarnation => page,
+                Read::Page(_) | Read::Gone => return Err(unknown(&self.name)),
+                Read::End | Read::Loading => return Ok(None),
+                Read::Overtaken(next) => {
+                    offset = next;
+                    continue;
+                }
+            };
+            let is_late = has_moved && deadline.is_some_and(|at| Instant::now() >= at);
+            for item in page.iter().filter(|item| item.id >= ids.start) {
+                if item.id >= ids.end {
+                    return Ok(None);
+                }
+                if is_late || self.selects(item) && !take(item) {
+                    return Ok(Some((item.id, item.offset)));
+                }
+                has_moved = true;
+            }
+            offset = page.end();
+        }
+    }
+
+    /// About how many messages have these identifiers, on any topic.
+    pub(super) fn count_near(&self, ids: &Range<u64>) -> u64 {
+        self.seek(ids.end).saturating_sub(self.seek(ids.start))
+    }
+
+    fn seek(&self, id: u64) -> u64 {
+        self.streams.store().seek(&self.name, id).unwrap_or(0)
+    }
+
+    fn selects(&self, item: Item<'_>) -> bool {
+        item.expires_at > self.now
+            && self.filter.as_ref().is_none_or(|filter| matches(filter, item.topic()))
+    }
+
+    fn read(&self, offset: u64) -> Result<Read, Refusal> {
+        let read = async { timeout(LOAD_TIMEOUT, self.streams.read(&self.name, offset)).await };
+        let message = "this broker can't load a part of the stream now: ask another broker";
+        self.runtime.block_on(read).map_err(|_| Refusal::new(Reason::Unavailable, message))
+    }
+}
+
+fn unknown(name: &str) -> Refusal {
+    Refusal::new(Reason::NotFound, format!("there is no stream {:?}", cut(name)))
+}

@@ -1,0 +1,352 @@
+//! One version of an extension on this broker: its instances, and one call from its start to its end.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use broker_config::OnHookFailure;
+use broker_core::feed::{Publication, Stamp};
+use broker_core::types::Millis;
+use broker_extension::{
+    Answer, Deed, Ending, Event, Field, Guest, Hook, Hooks, Program, Setup, Step,
+};
+use broker_process::sync::lock;
+use broker_process::vital::panic_message;
+use broker_redact::Sensitive;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::time::timeout;
+
+use super::outlet::Unpublished;
+use super::platform::Platform;
+use super::ruling::message_of;
+use super::web::Web;
+use crate::integrations::loop_guard;
+
+/// The fuel between two turns of other calls, and what a call gets on a worker. That takes a tenth of a
+/// millisecond.
+pub(super) const SLICE_FUEL: u64 = 100_000;
+/// The calls that wait for an instance. Further ones are left out.
+const WAITING_MAX: usize = 100_000;
+/// Begins the name of an extension's queue, and of its source of identity.
+pub(super) const PREFIX: &str = "extension/";
+
+/// What has become of a call.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Outcome {
+    /// The hook has answered.
+    Answered(Answer),
+    /// It has failed on this very event.
+    Failed,
+    /// It is paused, not loaded, out of time or cut off. Another attempt may succeed.
+    Unavailable,
+}
+
+pub struct Extension {
+    pub(super) setup: Arc<Setup>,
+    pub(super) hooks: Hooks,
+    /// The module and its SHA-256. `None`: it stands in for one that does not load.
+    pub(super) program: Option<(Arc<dyn Program>, String)>,
+    pub(super) platform: Arc<Platform>,
+    /// One for each instance that there may be.
+    slots: Arc<Semaphore>,
+    waiting: Semaphore,
+    idle: Mutex<Vec<Guest>>,
+    web: Web,
+}
+
+/// An instance in use. It goes back when it is dropped, unless it is of no more use.
+pub(super) struct Lease {
+    guest: Option<Guest>,
+    extension: Arc<Extension>,
+    _slot: OwnedSemaphorePermit,
+}
+
+/// A call that is admitted, and how far it has come.
+pub(super) struct Begun {
+    pub(super) at: Instant,
+    pub(super) running: Option<(Lease, Step)>,
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        lock(&self.extension.idle).extend(self.guest.take().filter(Guest::is_ready));
+    }
+}
+
+impl Lease {
+    /// As [`Guest::advance`]. A panic of the interpreter ends only this call.
+    #[inline]
+    pub(super) fn advance(&mut self, event: &mut Box<Event>, fuel: u64) -> Step {
+        let why = match self
+            .guest
+            .as_mut()
+            .map(|it| catch_unwind(AssertUnwindSafe(|| it.advance(event, fuel))))
+        {
+            Some(Ok(step)) => return step,
+            Some(Err(panic)) => format!("the interpreter has panicked: {}", panic_message(&*panic)),
+            None => "it has no instance".to_owned(),
+        };
+        if let Some(guest) = self.guest.take() {
+            guest.abandon(event);
+        }
+        Step::Ended(Ending { answer: Err(why.into()), deeds: Vec::new() })
+    }
+
+    pub(super) fn is_ready(&self) -> bool {
+        self.guest.as_ref().is_some_and(Guest::is_ready)
+    }
+
+    pub(super) fn fuel(&self) -> u64 {
+        self.guest.as_ref().map_or(0, Guest::fuel)
+    }
+}
+
+impl Extension {
+    pub(super) fn new(
+        setup: Setup,
+        hooks: Hooks,
+        program: Option<(Arc<dyn Program>, String)>,
+        platform: &Arc<Platform>,
+        instances: usize,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            setup: Arc::new(setup),
+            hooks,
+            program,
+            platform: Arc::clone(platform),
+            slots: Arc::new(Semaphore::new(instances)),
+            waiting: Semaphore::new(WAITING_MAX),
+            idle: Mutex::default(),
+            web: Web::default(),
+        })
+    }
+
+    pub fn name(&self) -> &str {
+        &self.setup.spec.name
+    }
+
+    /// Its name as a source of identity.
+    pub fn source(&self) -> String {
+        format!("{PREFIX}{}", self.name())
+    }
+
+    pub const fn has(&self, hook: Hook) -> bool {
+        self.hooks.has(hook)
+    }
+
+    /// Whether the event is for this extension.
+    #[inline]
+    pub(super) fn takes(&self, event: &Event) -> bool {
+        let hook = event.hook();
+        if !self.has(hook)
+            || hook.has_message() && !event.text(Field::Topic).is_some_and(|it| self.setup.sees(it))
+        {
+            return false;
+        }
+        let is_own = event.author.as_deref() == Some(self.name());
+        if is_own {
+            self.setup.hint(
+                "it publishes to its own topics. Those messages skip its hook publish, which would \
+                 feed itself: narrow its topics",
+            );
+        }
+        !is_own
+    }
+
+    /// Whether a call may begin.
+    #[inline]
+    pub(super) fn admit(&self, event: &Event) -> Option<Begun> {
+        let journal = &self.setup.journal;
+        if self.program.is_none() {
+            journal.skip();
+            return None;
+        }
+        let is_paused =
+            journal.is_failing(event.hook()) && !journal.admit(self.setup.now_ms(), event);
+        (!is_paused).then(|| Begun { at: Instant::now(), running: None })
+    }
+
+    /// An instance that has started, if one is free and nobody waits for it.
+    pub(super) fn try_lease(self: &Arc<Self>) -> Option<Lease> {
+        let slot = Arc::clone(&self.slots).try_acquire_owned().ok()?;
+        let guest = Some(lock(&self.idle).pop()?);
+        Some(Lease { guest, extension: Arc::clone(self), _slot: slot })
+    }
+
+    /// Waits for a place among the instances, within the time limit. The lease may be empty.
+    async fn lease(self: &Arc<Self>) -> Option<Lease> {
+        let _place = self.waiting.try_acquire().ok()?;
+        let slot =
+            timeout(self.timeout(), Arc::clone(&self.slots).acquire_owned()).await.ok()?.ok()?;
+        Some(Lease { guest: lock(&self.idle).pop(), extension: Arc::clone(self), _slot: slot })
+    }
+
+    /// Starts an instance, unless the lease has one.
+    async fn fill(&self, lease: &mut Lease) -> Result<(), Sensitive> {
+        if let (None, Some((program, _))) = (&lease.guest, &self.program) {
+            lease.guest = Some(Guest::new(&**program, Arc::clone(&self.setup))?);
+            self.drive(lease, &mut Event::new(Hook::Start), Step::Needs(0)).await.answer?;
+        }
+        Ok(())
+    }
+
+    /// Starts the first instance.
+    pub(super) async fn start(self: Arc<Self>) -> Result<Arc<Self>, String> {
+        let mut lease = self.lease().await.ok_or("it has no instance")?;
+        let started = timeout(self.timeout(), self.fill(&mut lease)).await;
+        let Err(why) = started.unwrap_or_else(|_| Err(self.late(Hook::Start))) else {
+            return Ok(self);
+        };
+        if why.is_redacted() {
+            self.setup.hint(why.clone());
+        }
+        Err(why.to_string())
+    }
+
+    fn timeout(&self) -> Duration {
+        Duration::from_millis(self.setup.spec.limits.timeout_ms.into())
+    }
+
+    /// Runs a call to its end. Other calls have their turns in between.
+    async fn drive(&self, lease: &mut Lease, event: &mut Box<Event>, mut step: Step) -> Ending {
+        loop {
+            let fuel = match step {
+                Step::Ended(ending) => return ending,
+                Step::Needs(0) => 0,
+                Step::Needs(fuel) => {
+                    tokio::task::yield_now().await;
+                    fuel
+                }
+                Step::Requests(request) => {
+                    let response = self.web.fetch(&self.setup.spec, &request).await;
+                    if let Some(guest) = &mut lease.guest {
+                        guest.respond(*request, response);
+                    }
+                    0
+                }
+            };
+            step = lease.advance(event, fuel.max(SLICE_FUEL));
+        }
+    }
+
+    /// Makes a call or finishes it, and does what it has asked for. It runs on the threads `extension`.
+    pub(super) async fn call(
+        self: &Arc<Self>,
+        event: &mut Box<Event>,
+        begun: Option<Begun>,
+    ) -> Outcome {
+        let Some(Begun { mut at, mut running }) = begun.or_else(|| self.admit(event)) else {
+            return Outcome::Unavailable;
+        };
+        if running.is_none() {
+            (running, at) = (self.lease().await.map(|it| (it, Step::Needs(0))), Instant::now());
+        }
+        let Some((mut lease, step)) = running else {
+            // Other calls are to blame, so this one leads to no pause.
+            self.setup.journal.skip();
+            self.setup.hint(
+                "calls are left out, because no instance is free in time: make it quicker, or raise \
+                 its concurrency",
+            );
+            return Outcome::Unavailable;
+        };
+        let run = async {
+            self.fill(&mut lease).await?;
+            Ok(self.drive(&mut lease, event, step).await)
+        };
+        let ending =
+            timeout(self.timeout(), run).await.unwrap_or_else(|_| Err(self.late(event.hook())));
+        // Its messages may have to pass other extensions, so it keeps no instance while it waits for them.
+        let fuel = lease.fuel();
+        drop(lease);
+        let (answer, is_transient) = match ending {
+            Ok(Ending { answer, deeds }) => {
+                match timeout(self.timeout(), self.act(event, deeds)).await {
+                    Ok(Ok(())) => (answer, false),
+                    Ok(Err(Unpublished { why, is_transient })) => (Err(why), is_transient),
+                    Err(_) => (Err(self.late(event.hook())), true),
+                }
+            }
+            Err(why) => (Err(why), true),
+        };
+        if answer.is_ok() {
+            event.keep()
+        } else {
+            event.undo()
+        }
+        match self.count(0, event, (at, fuel), answer) {
+            Outcome::Failed if is_transient => Outcome::Unavailable,
+            outcome => outcome,
+        }
+    }
+
+    fn late(&self, hook: Hook) -> Sensitive {
+        let millis = self.setup.spec.limits.timeout_ms;
+        format!(
+            "{hook} failed: it did not end within {millis} ms: make it quicker, or raise its time limit"
+        ).into()
+    }
+
+    /// Counts a call that began at this time and took this fuel.
+    #[inline]
+    pub(super) fn count(
+        &self,
+        stripe: usize,
+        event: &Event,
+        (at, fuel): (Instant, u64),
+        answer: Result<Answer, Sensitive>,
+    ) -> Outcome {
+        let (journal, is_refusal) = (&self.setup.journal, matches!(answer, Ok(Answer::Refuse(..))));
+        journal.count(stripe, at.elapsed().as_nanos() as u64, fuel, is_refusal);
+        match answer {
+            Ok(answer) => {
+                journal.recover(event.hook());
+                Outcome::Answered(answer)
+            }
+            Err(why) => {
+                self.setup.fail(event, &why);
+                Outcome::Failed
+            }
+        }
+    }
+
+    /// Whether the next extension has its turn after this outcome.
+    #[inline]
+    pub(super) fn lets_pass(&self, outcome: &Outcome) -> bool {
+        match outcome {
+            Outcome::Answered(answer) => matches!(answer, Answer::Pass),
+            _ => self.setup.spec.on_failure == OnHookFailure::Continue,
+        }
+    }
+
+    /// Publishes the call's messages, and then disconnects its clients.
+    async fn act(&self, cause: &Event, deeds: Vec<Deed>) -> Result<(), Unpublished> {
+        let (mut publications, mut clients) = (Vec::new(), Vec::new());
+        for deed in deeds {
+            match deed {
+                Deed::Publish(message) => publications.extend(self.publication(cause, message)),
+                Deed::Disconnect(client_id) => clients.push(client_id),
+            }
+        }
+        if !publications.is_empty() {
+            self.platform.outlet.publish(&self.setup, publications).await?;
+        }
+        for client_id in clients {
+            let (done, is_done) = oneshot::channel();
+            let _ = self.platform.disconnects.send((self.name().to_owned(), client_id, done)).await;
+            let _ = is_done.await;
+        }
+        Ok(())
+    }
+
+    fn publication(&self, cause: &Event, mut message: Box<Event>) -> Option<Publication> {
+        if let Ok(Some((name, value))) = cause.with_message(loop_guard) {
+            message.append(Field::Properties, name.as_bytes());
+            message.append(Field::Properties, value.as_bytes());
+        }
+        let now: Millis = self.platform.site.clock.now();
+        let (hops, feed) = (cause.hops.saturating_add(1), Some(self.source()));
+        let stamp = Stamp { hops, feed, ..Stamp::of(now, self.name(), None) };
+        Some(Publication { feed: None, stamp, message: message_of(&message, now)? })
+    }
+}

@@ -1,0 +1,84 @@
+//! The files of extensions: their secrets, and the modules of a stand-alone broker. IO.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::path::Path;
+
+use broker_cluster::threads::Clock;
+use broker_config::{EntryError, ExtensionSpec, Mistake, ModuleFile};
+use broker_extension::{ExtensionRecord, MODULE_BYTES_MAX, ModuleFacts, rehearse};
+use broker_records::{InvalidOpaque, Opaque};
+
+/// The largest secret. Kubernetes has the same limit.
+const SECRET_BYTES_MAX: usize = 1 << 20;
+
+/// The start of a file: one byte more than `max` if it is too long.
+fn bytes_of(path: &Path, max: usize) -> Result<Vec<u8>, String> {
+    let read = || {
+        // Opening a pipe would wait for its writer.
+        if !path.metadata()?.is_file() {
+            return Err(io::Error::other("it is not a plain file"));
+        }
+        let mut bytes = Vec::new();
+        File::open(path)?.take(max as u64 + 1).read_to_end(&mut bytes).map(|_| bytes)
+    };
+    read().map_err(|error| format!("{} can't be read: {error}", path.display()))
+}
+
+/// The content of the secrets.
+pub(super) fn secrets(spec: &ExtensionSpec) -> Result<BTreeMap<String, Vec<u8>>, String> {
+    let secret = |(name, path): (&String, &std::path::PathBuf)| {
+        let bytes = bytes_of(path, SECRET_BYTES_MAX)
+            .map_err(|why| format!("its secret {name:?}: {why}"))?;
+        if bytes.len() > SECRET_BYTES_MAX {
+            return Err(format!("its secret {name:?} is longer than 1 MiB"));
+        }
+        Ok((name.clone(), bytes))
+    };
+    spec.secrets.iter().map(secret).collect()
+}
+
+/// Reads the module of each table, and tries whether it starts.
+pub fn read(tables: &mut [(ExtensionSpec, Option<ModuleFile>)]) -> Result<(), EntryError> {
+    for (spec, module) in tables {
+        *module = Some(read_one(spec).map_err(|mistake| mistake.of("extension", &spec.name))?);
+    }
+    Ok(())
+}
+
+fn read_one(spec: &ExtensionSpec) -> Result<ModuleFile, Mistake> {
+    let in_file = |why| Mistake::new("file", why);
+    let path =
+        spec.file.as_ref().ok_or_else(|| in_file("name the module's .wasm file".to_owned()))?;
+    let bytes = bytes_of(path, MODULE_BYTES_MAX).map_err(in_file)?;
+    let named = |why| in_file(format!("{}: {why}", path.display()));
+    ModuleFacts::check_size(bytes.len()).map_err(named)?;
+    if let Some(given) = &spec.sha256 {
+        ModuleFacts::check_digest(&bytes, given).map_err(|why| Mistake::new("sha256", why))?;
+    }
+    let program = super::compile(&bytes).map_err(named)?;
+    let hooks = program.hooks().names();
+    let facts = ModuleFacts { hooks: hooks.clone(), ..ModuleFacts::default() };
+    ExtensionRecord::new(spec, facts).check_hooks()?;
+    let secrets = secrets(spec).map_err(|why| Mistake::new("secrets", why))?;
+    rehearse(&*program, spec, secrets, Clock::start().now().0).map_err(named)?;
+    Ok(ModuleFile { bytes: bytes.into(), hooks })
+}
+
+/// The records of the tables whose modules are read. Those with one module share its pieces.
+pub fn records_of(
+    tables: &[(ExtensionSpec, Option<ModuleFile>)],
+) -> Result<Vec<Opaque>, InvalidOpaque> {
+    let mut records = BTreeMap::new();
+    for (spec, module) in tables {
+        let Some(ModuleFile { bytes, hooks }) = module else { continue };
+        let facts = ModuleFacts::of(bytes, hooks.clone());
+        let all = facts
+            .pieces(bytes)?
+            .into_iter()
+            .chain([Opaque::of(&ExtensionRecord::new(spec, facts))?]);
+        records.extend(all.map(|record| (record.key(), record)));
+    }
+    Ok(records.into_values().collect())
+}

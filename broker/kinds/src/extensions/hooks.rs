@@ -1,0 +1,215 @@
+//! The extensions as the engine and the feeds know them: questions become events.
+
+use std::fmt;
+use std::sync::mpsc::sync_channel;
+use std::time::Duration;
+
+use broker_cluster::feeds::Judge;
+use broker_core::codec::packet::Publish;
+use broker_core::gate::{Decision, Memory};
+use broker_core::hooks::{Hooks, Interest, Link, Question, Ruling, Subject, Ticket};
+use broker_core::types::QoS;
+use broker_extension::{Attributes, Event, Field, Hook, Number};
+use tokio::sync::mpsc;
+
+use super::Loaded;
+use super::chain::{Chain, Runner};
+use super::extension::{Outcome, PREFIX};
+use super::ruling::{refusal, ruling};
+
+/// The wait before a delivery is shown again to an extension that was unavailable.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// Where a worker gets the rulings that were left open.
+type Rulings = mpsc::Sender<(Ticket, Ruling)>;
+
+struct WorkerHooks {
+    runner: Runner,
+    rulings: Rulings,
+}
+
+impl Loaded {
+    /// The hooks of the worker with this number; `None` without extensions.
+    pub fn hooks(&self, worker: usize, rulings: &Rulings) -> Option<Box<dyn Hooks>> {
+        let runner = Runner::new(self.chain.clone()?, worker + 1);
+        Some(Box::new(WorkerHooks { runner, rulings: rulings.clone() }))
+    }
+
+    /// Whether any extension has the hook, or the one with this name.
+    pub fn has(&self, hook: Hook, only: Option<&str>) -> bool {
+        let mut all = self.chain.iter().flat_map(|chain| chain.extensions.iter());
+        all.any(|it| it.has(hook) && only.is_none_or(|name| it.name() == name))
+    }
+
+    /// An event about a connection.
+    pub fn event(&self, hook: Hook, link: Link<'_>, memory: Option<&mut Memory>) -> Box<Event> {
+        let mut event = Event::new(hook);
+        if let Some(chain) = &self.chain {
+            describe(chain, &mut event, link, memory);
+        }
+        event
+    }
+}
+
+#[inline]
+fn describe(chain: &Chain, event: &mut Event, link: Link<'_>, memory: Option<&mut Memory>) {
+    let listener = chain.platform.site.config.listeners.get(usize::from(link.listener));
+    event.address = link.address;
+    event.set(Field::Listener, listener.map(|listener| &listener.name));
+    event.set(Field::Certificate, link.certificate_name);
+    event.set_number(Number::Protocol, Some(link.version.level()));
+    if let Some(memory) = memory {
+        let kept = memory.get_or_insert_with(|| Box::new(Attributes::default()));
+        event.attributes = kept.downcast_ref().cloned();
+    }
+}
+
+#[inline]
+fn fill(event: &mut Event, subject: Subject<'_>) {
+    match subject {
+        Subject::Publish(publish) => {
+            event.reset(Hook::Publish);
+            event.set_message(publish);
+        }
+        Subject::Deliver(publish) => {
+            event.reset(Hook::Deliver);
+            event.set_message(publish);
+        }
+        Subject::Connect(clean_start, keep_alive) => {
+            event.reset(Hook::Connect);
+            event.set_number(Number::CleanStart, Some(clean_start));
+            event.set_number(Number::KeepAlive, Some(keep_alive));
+        }
+        Subject::Subscribe(filter, qos) => {
+            event.reset(Hook::Subscribe);
+            event.set(Field::Topic, Some(filter));
+            event.set_number(Number::Qos, Some(qos.as_u8()));
+        }
+        Subject::Unsubscribe(filter) => {
+            event.reset(Hook::Unsubscribe);
+            event.set(Field::Topic, Some(filter));
+        }
+        Subject::Disconnect(reason) => {
+            event.reset(Hook::Disconnect);
+            event.set(Field::Reason, Some(reason));
+        }
+    }
+}
+
+impl Hooks for WorkerHooks {
+    fn interest(&self) -> Interest {
+        let chain = &self.runner.chain;
+        let delivering = chain.extensions.iter().filter(|it| it.has(Hook::Deliver));
+        let filters = delivering.flat_map(|it| match &it.setup.spec.topics[..] {
+            [] => vec!["#".to_owned()],
+            topics => topics.to_vec(),
+        });
+        Interest {
+            authenticate: chain.has(Hook::Authenticate),
+            connect: chain.has(Hook::Connect),
+            subscribe: chain.has(Hook::Subscribe),
+            unsubscribe: chain.has(Hook::Unsubscribe),
+            disconnect: chain.has(Hook::Disconnect),
+            deliver: filters.collect(),
+            memory: chain.extensions.iter().any(|it| it.setup.spec.allow.attributes),
+        }
+    }
+
+    fn sees(&self, topic: &str) -> bool {
+        self.runner.chain.sees(topic)
+    }
+
+    fn ask(
+        &mut self,
+        question: &Question<'_>,
+        memory: Option<&mut Memory>,
+    ) -> (Option<Ruling>, u64) {
+        let Runner { chain, event, .. } = &mut self.runner;
+        fill(event, question.subject);
+        event.set(Field::ClientId, Some(question.client_id));
+        event.set(Field::Username, question.username);
+        if let Some(link) = question.connection {
+            describe(chain, event, link, memory);
+        }
+        let mut steps = event.bytes() as u64 / 8;
+        // The engine shows such a message again as soon as it hears that it was not looked at.
+        let is_paced =
+            matches!(question.subject, Subject::Deliver(it) if it.qos != QoS::AtMostOnce);
+        let rest = match self.runner.begin(question.is_pressed, &mut steps) {
+            Ok(Some((extension, Outcome::Unavailable))) if is_paced => Ok(extension),
+            Ok(conclusion) => {
+                return (Some(ruling(&self.runner.event, conclusion, question.now)), steps);
+            }
+            Err(job) => Err(job),
+        };
+        let (rulings, ticket, now) = (self.rulings.clone(), question.ticket, question.now);
+        self.runner.chain.platform.threads.spawn(async move {
+            let ruling = match rest {
+                Ok(it) => {
+                    Ruling::Refused(refusal(it.name(), Hook::Deliver, Outcome::Unavailable).into())
+                }
+                Err(job) => {
+                    let (event, conclusion) = job.finish().await;
+                    ruling(&event, conclusion, now)
+                }
+            };
+            if is_paced && matches!(&ruling, Ruling::Refused(remark) if remark.is_transient) {
+                tokio::time::sleep(RETRY_PAUSE).await;
+            }
+            if ticket != Ticket::Nobody {
+                // The worker may have ended.
+                let _ = rulings.send((ticket, ruling)).await;
+            }
+        });
+        (None, steps)
+    }
+}
+
+impl fmt::Debug for WorkerHooks {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(self.runner.chain.extensions.iter().map(|it| it.name())).finish()
+    }
+}
+
+impl Chain {
+    fn sees(&self, topic: &str) -> bool {
+        self.extensions.iter().any(|it| it.has(Hook::Publish) && it.setup.sees(topic))
+    }
+}
+
+/// Has the schemas and then the extensions decide, on a thread that may wait.
+pub(super) fn judge(mut schemas: Option<Judge>, chain: Chain) -> Judge {
+    let mut runner = Runner::new(chain, 0);
+    Box::new(move |arrival, stamp| {
+        let decision = schemas.as_mut().and_then(|schemas| schemas(arrival, stamp));
+        let ask = |publish: &Publish<'_>| {
+            if !runner.chain.sees(publish.topic) {
+                return Ruling::Pass;
+            }
+            let event = &mut runner.event;
+            fill(event, Subject::Publish(publish));
+            event.set(Field::ClientId, Some(arrival.client_id));
+            event.set(Field::Username, arrival.username);
+            let author = stamp.feed.as_deref().and_then(|feed| feed.strip_prefix(PREFIX));
+            (event.hops, event.author) = (stamp.hops, author.map(str::to_owned));
+            let begun = runner.begin(false, &mut 0);
+            // Any number of threads may be here, and each may wait for an instance that another one has.
+            runner.release();
+            let (job, now) = match begun {
+                Ok(conclusion) => return ruling(&runner.event, conclusion, arrival.now),
+                Err(job) => (job, arrival.now),
+            };
+            let (sender, ruled) = sync_channel(1);
+            runner.chain.platform.threads.spawn(async move {
+                let (event, conclusion) = job.finish().await;
+                let _ = sender.send(ruling(&event, conclusion, now));
+            });
+            let lost = |_| Ruling::Refused(refusal("", Hook::Publish, Outcome::Unavailable).into());
+            ruled.recv().unwrap_or_else(lost)
+        };
+        match Decision::outcome(decision.as_deref(), arrival.now, arrival.publish, ask) {
+            Some(ruling) => Decision::ruled(decision, ruling),
+            None => decision,
+        }
+    })
+}

@@ -1,0 +1,280 @@
+//! From the records of extensions to what runs. A version takes over only when it has started.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use broker_backoff::delay;
+use broker_config::{ExtensionSpec, OnHookFailure};
+use broker_extension::{ExtensionRecord, Hook, Hooks, Journal, Program, Setup};
+use broker_policy::{Policy, Record};
+use broker_process::blocking::spawn_blocking;
+use broker_records::{Digest, Opaque, RecordKey};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use super::chain::Chain;
+use super::extension::Extension;
+use super::platform::{Platform, instances};
+use super::{InForce, Site, chores, files};
+
+/// How often secrets are read again, and the first pause after a version has failed to load.
+const TICK: Duration = Duration::from_secs(1);
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(30);
+
+/// The extensions of one policy.
+#[derive(Default)]
+pub struct Loaded {
+    /// That policy's serial.
+    serial: u64,
+    /// Ordered by name.
+    pub(super) entries: Vec<Entry>,
+    /// `None` while none is in force.
+    pub(super) chain: Option<Chain>,
+}
+
+/// One record, and what runs in its name.
+#[derive(Clone)]
+pub(super) struct Entry {
+    record: Arc<Record>,
+    pub(super) name: String,
+    /// The digest of the record's body.
+    pub(super) version: String,
+    /// The serial of the policy that brought this version.
+    pub(super) since: u64,
+    pub(super) journal: Arc<Journal>,
+    /// With a `problem`: an earlier version, one whose hooks all fail, or none while its files are awaited.
+    pub(super) running: Option<Running>,
+    pub(super) problem: Option<String>,
+}
+
+#[derive(Clone)]
+pub(super) struct Running {
+    pub(super) extension: Arc<Extension>,
+    _chores: Arc<JoinSet<()>>,
+}
+
+/// Why a version does not run.
+enum Obstacle {
+    /// A file is not there. Kubernetes brings it a while after the record.
+    Files(String),
+    Module(String),
+}
+
+/// Follows the records.
+struct Loader {
+    platform: Arc<Platform>,
+    /// The versions that have failed: how often, and when to try again.
+    retries: BTreeMap<String, (u32, Instant)>,
+}
+
+fn records_in(policy: &Policy) -> impl Iterator<Item = &Record> {
+    policy.records().of_kind(RecordKey::of::<ExtensionRecord>(""))
+}
+
+impl Loaded {
+    /// Whether the policy has the same records. It compares no bodies, so a worker may ask.
+    fn is_of(&self, policy: &Policy) -> bool {
+        let known = self.entries.iter().map(|entry| Arc::as_ptr(&entry.record));
+        records_in(policy).map(std::ptr::from_ref).eq(known)
+    }
+
+    /// Whether these are the extensions of the policy, or of a later one.
+    pub fn covers(&self, policy: &Policy) -> bool {
+        self.serial > policy.serial() || self.is_of(policy)
+    }
+}
+
+impl Entry {
+    fn extension(&self) -> Option<&Arc<Extension>> {
+        self.running.as_ref().map(|running| &running.extension)
+    }
+
+    fn is_same(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.record, &other.record)
+            && self.problem == other.problem
+            && self.extension().map(Arc::as_ptr) == other.extension().map(Arc::as_ptr)
+    }
+}
+
+impl InForce {
+    /// Loads the records whenever they change, until it is dropped. A task of the main thread.
+    pub async fn follow(self, site: Site) {
+        let mut policies = site.meta.policy();
+        if policies.wait_for(|it| records_in(&it.policy).next().is_some()).await.is_err() {
+            return std::future::pending().await;
+        }
+        let platform = match Platform::start(site, self.disconnects.clone()) {
+            Ok(platform) => Arc::new(platform),
+            // The end of this task ends the broker, which could not keep its promise.
+            Err(error) => return tracing::error!(%error, "the threads of extensions can't start"),
+        };
+        let mut loader = Loader { platform, retries: BTreeMap::new() };
+        loop {
+            let (policy, before) =
+                (Arc::clone(&policies.borrow_and_update().policy), self.current());
+            if let Some(next) = loader.next(&before, &policy).await {
+                self.loaded.send_replace(Arc::new(next));
+            }
+            drop((policy, before));
+            let changed = policies.wait_for(|it| !self.current().is_of(&it.policy));
+            if timeout(TICK, changed).await.is_ok_and(|result| result.is_err()) {
+                return std::future::pending().await;
+            }
+        }
+    }
+}
+
+impl Loader {
+    /// `None` if everything stays as it is.
+    async fn next(&mut self, before: &Loaded, policy: &Arc<Policy>) -> Option<Loaded> {
+        let mut entries = Vec::new();
+        for record in records_in(policy) {
+            let Record::Other(opaque) = record else { continue };
+            let earlier = before.entries.iter().find(|entry| entry.name == opaque.name);
+            let record = Arc::clone(policy.records().get(&opaque.key())?);
+            let mut entry = match earlier {
+                Some(same) if same.record == record => Entry { record, ..same.clone() },
+                _ => Entry {
+                    record,
+                    name: opaque.name.clone(),
+                    version: Digest::of(opaque.body.as_bytes()).to_string(),
+                    since: policy.serial(),
+                    journal: earlier.map(|it| Arc::clone(&it.journal)).unwrap_or_default(),
+                    running: earlier.and_then(|it| it.running.clone()),
+                    problem: Some("it has not started yet".to_owned()),
+                },
+            };
+            let is_new = earlier.is_none_or(|earlier| earlier.record != entry.record);
+            self.renew(&mut entry, is_new, opaque, policy).await;
+            entries.push(entry);
+        }
+        self.retries.retain(|version, _| entries.iter().any(|entry| entry.version == *version));
+        let mut pairs = entries.iter().zip(&before.entries);
+        if entries.len() == before.entries.len() && pairs.all(|(new, old)| new.is_same(old)) {
+            return None;
+        }
+        let mut extensions: Vec<_> = entries.iter().filter_map(Entry::extension).cloned().collect();
+        extensions.sort_by_key(|extension| extension.setup.spec.order);
+        let platform = Arc::clone(&self.platform);
+        let chain =
+            (!extensions.is_empty()).then(|| Chain { extensions: extensions.into(), platform });
+        Some(Loaded { serial: policy.serial(), entries, chain })
+    }
+
+    /// Starts the entry's version if it does not run, or if its secrets have changed.
+    async fn renew(
+        &mut self,
+        entry: &mut Entry,
+        is_new: bool,
+        opaque: &Opaque,
+        policy: &Arc<Policy>,
+    ) {
+        entry.extension().inspect(|it| entry.journal.forgive(it.setup.now_ms()));
+        let runs = entry.extension().filter(|_| entry.problem.is_none());
+        let (failures, due) = self.retries.get(&entry.version).copied().unzip();
+        if runs.is_some_and(|it| it.setup.spec.secrets.is_empty()) || due > Some(Instant::now()) {
+            return;
+        }
+        let record = opaque.read::<ExtensionRecord>();
+        let (why, may_wait) = match self.start(entry, record.as_ref(), policy).await {
+            Ok(None) => return,
+            Ok(Some(extension)) => {
+                tracing::info!(extension = entry.name, "an extension runs on this broker");
+                self.retries.remove(&entry.version);
+                Hook::ALL.iter().for_each(|hook| entry.journal.recover(*hook));
+                return (entry.running, entry.problem) = (Some(running(extension)), None);
+            }
+            Err(Obstacle::Files(why)) => (why, true),
+            Err(Obstacle::Module(why)) => {
+                let due = Instant::now() + delay(TICK, RETRY_PAUSE_MAX, failures.unwrap_or(0));
+                self.retries.insert(entry.version.clone(), (failures.unwrap_or(0) + 1, due));
+                (why, false)
+            }
+        };
+        // A broker that serves goes on as it was. One that starts can't know what was in force.
+        let site = &self.platform.site;
+        let is_awaited = may_wait && site.config.cluster.is_some() && site.gate.is_open();
+        let effect = match entry.extension().map(|it| it.program.is_some()) {
+            Some(true) => "the previous version stays in force",
+            None if is_awaited => "it is not in force yet",
+            _ => {
+                if is_new || entry.running.is_none() {
+                    entry.running = Some(running(self.stand_in(entry, record)));
+                }
+                "its hooks fail until it loads"
+            }
+        };
+        let problem = Some(format!("{why}; {effect}"));
+        if std::mem::replace(&mut entry.problem, problem) != entry.problem {
+            tracing::error!(
+                extension = entry.name,
+                error = why,
+                "an extension can't be loaded, so {effect}"
+            );
+        }
+    }
+
+    /// `None`: this very version runs, with these secrets.
+    async fn start(
+        &self,
+        entry: &Entry,
+        record: Option<&ExtensionRecord>,
+        policy: &Arc<Policy>,
+    ) -> Result<Option<Arc<Extension>>, Obstacle> {
+        let unreadable =
+            || Obstacle::Module("this broker can't read the record: upgrade the broker".into());
+        let ExtensionRecord { spec, module } = record.ok_or_else(unreadable)?;
+        let (threads, site, asked) = (&self.platform.threads, &self.platform.site, spec.clone());
+        let lost = |error: tokio::task::JoinError| Obstacle::Module(error.to_string());
+        let secrets = spawn_blocking(move || files::secrets(&asked)).await.map_err(lost)?;
+        let secrets = secrets.map_err(Obstacle::Files)?;
+        let before = entry.extension();
+        if entry.problem.is_none() && before.is_some_and(|it| it.setup.secrets == secrets) {
+            return Ok(None);
+        }
+        let count = instances(&spec.limits, site.workers, site.budget).map_err(Obstacle::Module)?;
+        let known = before.and_then(|it| it.program.clone()).filter(|(_, it)| *it == module.sha256);
+        let program: Arc<dyn Program> = match known {
+            Some((program, _)) => program,
+            None => {
+                let (module, policy) = (module.clone(), Arc::clone(policy));
+                let compile = move || super::compile(&module.assemble(|name| policy.get(name))?);
+                threads.spawn_blocking(compile).await.map_err(lost)?.map_err(Obstacle::Module)?
+            }
+        };
+        let (hooks, program) = (program.hooks(), Some((program, module.sha256.clone())));
+        let setup = Setup { secrets, ..self.setup(entry, spec.clone()) };
+        let extension = Extension::new(setup, hooks, program, &self.platform, count);
+        threads.spawn(extension.start()).await.map_err(lost)?.map(Some).map_err(Obstacle::Module)
+    }
+
+    /// Fails at the record's hooks. If nobody can tell those, it refuses all messages.
+    fn stand_in(&self, entry: &Entry, record: Option<ExtensionRecord>) -> Arc<Extension> {
+        let (spec, hooks) = match record {
+            Some(record) => (record.spec, record.module.known_hooks()),
+            None => {
+                let (name, on_failure) = (entry.name.clone(), OnHookFailure::Refuse);
+                let spec = ExtensionSpec { name, on_failure, ..ExtensionSpec::default() };
+                (spec, Hooks::from_iter([Hook::Publish]))
+            }
+        };
+        Extension::new(self.setup(entry, spec), hooks, None, &self.platform, 0)
+    }
+
+    fn setup(&self, entry: &Entry, spec: ExtensionSpec) -> Setup {
+        Setup {
+            spec,
+            secrets: BTreeMap::new(),
+            journal: Arc::clone(&entry.journal),
+            outside: Arc::clone(&self.platform) as _,
+            limits: self.platform.limits(),
+        }
+    }
+}
+
+fn running(extension: Arc<Extension>) -> Running {
+    // The events of one that does not load wait in their queue, or go to another broker.
+    let chores = extension.program.as_ref().map(|_| chores::start(&extension)).unwrap_or_default();
+    Running { extension, _chores: Arc::new(chores) }
+}

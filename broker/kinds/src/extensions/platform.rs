@@ -1,0 +1,139 @@
+//! What all extensions of a broker run on: their threads, and the world that their guests see.
+
+use std::io;
+use std::sync::Arc;
+use std::time::{Instant, SystemTime, UNIX_EPOCH};
+
+use broker_admin_api::{ExtensionLevel, ExtensionLine};
+use broker_cluster::feeds::Feeds;
+use broker_cluster::meta::MetaGroup;
+use broker_cluster::threads::{Clock, Gate};
+use broker_config::{Config, ExtensionLimits};
+use broker_core::cluster_state::RetainedStore;
+use broker_core::codec::DecodeLimits;
+use broker_extension::Outside;
+use ring::rand::{SecureRandom as _, SystemRandom};
+use tokio::runtime::{Builder, Handle};
+use tokio::sync::{Mutex, mpsc};
+
+use super::Disconnection;
+use super::outlet::Outlet;
+use crate::integrations::STACK_BYTES;
+
+/// The threads for long calls: one for every two workers, so that those keep most of the cores.
+const THREADS_MAX: usize = 8;
+
+/// The broker in which extensions run.
+#[derive(Clone)]
+pub struct Site {
+    pub config: Arc<Config>,
+    pub name: String,
+    pub workers: usize,
+    /// The memory of the process in bytes, if it is known.
+    pub budget: Option<u64>,
+    pub clock: Clock,
+    pub meta: MetaGroup,
+    pub feeds: Feeds,
+    pub gate: Gate,
+}
+
+pub(super) struct Platform {
+    pub(super) site: Site,
+    pub(super) threads: Handle,
+    pub(super) outlet: Outlet,
+    pub(super) disconnects: mpsc::Sender<Disconnection>,
+    /// Trials take turns, since each has an instance and a thread of its own.
+    pub(super) trials: Arc<Mutex<()>>,
+    retained: Arc<RetainedStore>,
+    /// One moment by both clocks, in Unix nanoseconds.
+    origin: (Instant, u64),
+}
+
+impl Platform {
+    /// Starts the threads. They end with the process.
+    pub(super) fn start(site: Site, disconnects: mpsc::Sender<Disconnection>) -> io::Result<Self> {
+        let runtime = Builder::new_multi_thread()
+            .worker_threads((site.workers / 2).clamp(1, THREADS_MAX))
+            .thread_name("extension")
+            // Their messages pass the schemas here.
+            .thread_stack_size(STACK_BYTES)
+            .enable_all()
+            .build()?;
+        let threads = Box::leak(Box::new(runtime)).handle().clone();
+        let outlet = Outlet::start(&threads, site.feeds.clone());
+        let unix = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let origin = (Instant::now(), unix.as_nanos() as u64);
+        let (retained, trials) = (site.meta.retained(), Arc::default());
+        Ok(Self { site, threads, outlet, disconnects, trials, retained, origin })
+    }
+
+    /// What an extension's message must keep to.
+    pub(super) fn limits(&self) -> DecodeLimits {
+        let mqtt = &self.site.config.mqtt;
+        DecodeLimits {
+            packet_bytes_max: mqtt.packet_bytes_max as usize,
+            topic_levels_max: mqtt.topic_levels_max as usize,
+            ..DecodeLimits::default()
+        }
+    }
+}
+
+/// The instances of an extension. Each worker may keep one, so there is at least one more. Those must
+/// fit into half of the `budget`. There are further ones as long as all fit into a quarter.
+pub(super) fn instances(
+    limits: &ExtensionLimits,
+    workers: usize,
+    budget: Option<u64>,
+) -> Result<usize, String> {
+    let fit = budget.map_or(usize::MAX, |bytes| (bytes / u64::from(limits.memory_bytes)) as usize);
+    if fit / 2 <= workers {
+        let (count, mib) = (workers + 1, limits.memory_bytes >> 20);
+        return Err(format!(
+            "{count} instances of {mib} MiB don't fit into half of the broker's memory: lower the \
+             extension's limit of memory, or give the broker more"
+        ));
+    }
+    Ok((fit / 4).clamp(workers + 1, workers + limits.concurrency as usize))
+}
+
+impl Outside for Platform {
+    fn broker(&self) -> &str {
+        &self.site.name
+    }
+
+    fn is_leader(&self) -> bool {
+        self.site.meta.leadership().borrow().leader == Some(self.site.meta.node_id())
+    }
+
+    fn now_ns(&self) -> u64 {
+        self.origin.1 + self.origin.0.elapsed().as_nanos() as u64
+    }
+
+    fn random(&self, bytes: &mut [u8]) -> bool {
+        SystemRandom::new().fill(bytes).is_ok()
+    }
+
+    fn retained(&self, topic: &str) -> Option<Vec<u8>> {
+        let message = self.retained.message(topic)?;
+        let publish = message.publish().filter(|_| message.expires_at() > self.site.clock.now())?;
+        Some(publish.payload.to_vec())
+    }
+
+    fn log(&self, extension: &str, ExtensionLine { level, text, .. }: &ExtensionLine) {
+        match level {
+            ExtensionLevel::Debug => {
+                tracing::debug!(extension, text, "from the log of an extension")
+            }
+            ExtensionLevel::Info => tracing::info!(extension, text, "from the log of an extension"),
+            // The broker itself is well, whatever an extension says.
+            _ => tracing::warn!(extension, text, "from the log of an extension"),
+        }
+    }
+}
+
+#[test]
+fn instances_keep_to_a_quarter_of_the_memory_and_outnumber_the_workers() {
+    let count = |mib: u64| instances(&ExtensionLimits::DEFAULT, 2, Some(mib << 20));
+    assert_eq!([count(4_096), count(256), count(96)], [Ok(10), Ok(4), Ok(3)]);
+    assert!(count(95).unwrap_err().starts_with("3 instances of 16 MiB don't fit"));
+}

@@ -1,0 +1,66 @@
+//! From the end of an event's way to what the engine does. Pure.
+
+use broker_core::codec::ReasonCode;
+use broker_core::gate::Remark;
+use broker_core::hooks::Ruling;
+use broker_core::router::Message;
+use broker_core::types::{Millis, QoS};
+use broker_extension::{Answer, Event, Field, Hook};
+
+use super::chain::Conclusion;
+use super::extension::Outcome;
+
+#[inline]
+pub(super) fn ruling(event: &Event, conclusion: Conclusion, now: Millis) -> Ruling {
+    match (conclusion, &event.editor) {
+        (None, None) => Ruling::Pass,
+        (None, Some(editor)) => changed(event, editor, now),
+        (Some((extension, outcome)), _) => {
+            Ruling::Refused(Box::new(refusal(extension.name(), event.hook(), outcome)))
+        }
+    }
+}
+
+fn changed(event: &Event, editor: &str, now: Millis) -> Ruling {
+    let ruling = match event.hook().has_message() {
+        true => message_of(event, now).map(|message| {
+            let text = format!("extension {editor} changes it; its topic is {}", message.topic());
+            Ruling::Message(Box::new((message, text)))
+        }),
+        false => event
+            .text(Field::Topic)
+            .map(|filter| Ruling::Filter(filter.into(), event.qos().unwrap_or(QoS::AtMostOnce))),
+    };
+    ruling.unwrap_or_else(|| {
+        Ruling::Refused(Box::new(refusal(editor, event.hook(), Outcome::Failed)))
+    })
+}
+
+/// What a client is told. The text of a failure is for the extension's owner alone.
+pub fn refusal(name: &str, hook: Hook, outcome: Outcome) -> Remark {
+    let failure = match hook {
+        // MQTT 3 has a word for this one.
+        Hook::Connect | Hook::Authenticate => ReasonCode::ServerUnavailable,
+        _ => ReasonCode::ImplementationSpecificError,
+    };
+    let is_transient = outcome == Outcome::Unavailable;
+    let (code, text) = match outcome {
+        Outcome::Answered(Answer::Refuse(code, reason)) => {
+            (code, reason.at(format_args!("extension {name}")))
+        }
+        Outcome::Answered(Answer::Discard) => {
+            (ReasonCode::Success, format!("extension {name} discards it").into())
+        }
+        _ => (failure, format!("extension {name} has failed").into()),
+    };
+    Remark { text, code, is_transient }
+}
+
+/// The event's message. Its Message Expiry Interval counts from `now`.
+pub(super) fn message_of(event: &Event, now: Millis) -> Option<Message> {
+    let made = event.with_message(|publish| {
+        let seconds = publish.properties.message_expiry_seconds;
+        Message::new(publish, seconds.map_or(Millis::NEVER, |seconds| now.plus_seconds(seconds)))
+    });
+    made.ok()?.ok()
+}

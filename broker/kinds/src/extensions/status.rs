@@ -1,0 +1,61 @@
+//! What this broker tells of its extensions.
+
+use broker_admin_api::{ExtensionTally, IntegrationKind, IntegrationState, IntegrationStatus};
+use broker_cluster::meta::MetaGroup;
+use broker_core::cluster_state::Feature;
+use broker_extension::Hook;
+
+use super::InForce;
+use super::loader::Entry;
+use crate::integrations::queue_status;
+
+impl InForce {
+    /// In the order in which they run. With `only`, it is that extension with its log.
+    pub fn status(&self, meta: &MetaGroup, only: Option<&str>) -> Vec<IntegrationStatus> {
+        let loaded = self.current();
+        let is_asked = |entry: &&Entry| only.is_none_or(|name| entry.name == name);
+        let mut entries: Vec<_> = loaded.entries.iter().filter(is_asked).collect();
+        entries.sort_by_key(|it| it.running.as_ref().map(|it| it.extension.setup.spec.order));
+        // Below that level the replicated state publishes its wills and delayed messages unchecked.
+        let enforced =
+            || meta.enforced_serial().filter(|_| meta.sessions().has_feature(Feature::Verdicts));
+        entries.into_iter().map(|entry| status(entry, enforced(), only.is_some())).collect()
+    }
+}
+
+fn status(entry: &Entry, enforced: Option<u64>, with_log: bool) -> IntegrationStatus {
+    let extension = entry.running.as_ref().map(|running| &running.extension);
+    let tally = ExtensionTally {
+        digest: extension.and_then(|it| Some(it.program.as_ref()?.1.clone())).unwrap_or_default(),
+        hooks: extension.map(|it| it.hooks.names()).unwrap_or_default(),
+        ..entry.journal.tally(with_log)
+    };
+    let last_error = entry.journal.last_error();
+    let pause = last_error.as_ref().filter(|_| tally.is_paused);
+    let pause =
+        pause.map(|error| format!("it is paused, because it keeps failing: {}", error.message));
+    let problem = entry.problem.clone().or(pause);
+    let queue = extension.and_then(|it| {
+        let feeds = &it.platform.site.feeds;
+        queue_status(feeds, &feeds.specs(), &it.source())
+    });
+    let lacks_queue = queue.is_none() && extension.is_some_and(|it| it.has(Hook::Event));
+    let state = match (extension, &problem) {
+        (Some(_), Some(_)) => IntegrationState::Failed,
+        (Some(_), None) if enforced >= Some(entry.since) && !lacks_queue => {
+            IntegrationState::Running
+        }
+        _ => IntegrationState::Starting,
+    };
+    IntegrationStatus {
+        kind: IntegrationKind::Extension,
+        name: entry.name.clone(),
+        version: entry.version.clone(),
+        state,
+        problem,
+        last_error,
+        queue,
+        extension: Some(tally),
+        ..IntegrationStatus::default()
+    }
+}

@@ -1,0 +1,112 @@
+//! Explains what the extensions do with a message, on instances of their own and without any effect.
+
+use std::sync::Arc;
+
+use broker_core::router::Message;
+use broker_extension::{Answer, Deed, Ending, Event, Field, Guest, Hook, Nowhere, Setup};
+use broker_policy::realm::name_of;
+use broker_redact::Sensitive;
+
+use super::InForce;
+use super::extension::{Extension, Outcome};
+use super::ruling::message_of;
+
+impl InForce {
+    /// The name and the words of each extension that sees the message, and the message that goes on.
+    pub async fn try_publish(
+        &self,
+        client_id: &str,
+        username: Option<&str>,
+        message: Message,
+        has_payload: bool,
+    ) -> (Vec<(String, String)>, Option<Message>) {
+        let (Some(chain), Some(publish)) = (self.current().chain.clone(), message.publish()) else {
+            return (Vec::new(), Some(message));
+        };
+        let (mut event, mut said) = (Event::new(Hook::Publish), Vec::new());
+        event.set_message(&publish);
+        event.set(Field::ClientId, Some(client_id));
+        event.set(Field::Username, name_of(username));
+        event.attributes = Some(Arc::default());
+        for extension in chain.extensions.iter() {
+            if !extension.takes(&event) {
+                continue;
+            }
+            let name = extension.name().to_owned();
+            if !has_payload {
+                said.push((name, "it sees this topic: give a payload to try it".to_owned()));
+                continue;
+            }
+            let tried = Arc::clone(extension);
+            let turn = Arc::clone(&chain.platform.trials).lock_owned().await;
+            let trial = chain.platform.threads.spawn_blocking(move || {
+                let result = try_one(&tried, &mut event);
+                drop(turn);
+                (event, result)
+            });
+            let Ok((after, (words, outcome))) = trial.await else { return (said, None) };
+            event = after;
+            said.push((name, words));
+            if !extension.lets_pass(&outcome) {
+                return (said, None);
+            }
+        }
+        (said, message_of(&event, chain.platform.site.clock.now()))
+    }
+}
+
+/// Its store is empty, and it finds no retained message.
+fn try_one(extension: &Extension, event: &mut Box<Event>) -> (String, Outcome) {
+    let Some((program, _)) = &extension.program else {
+        return ("it is not loaded, so its hook fails".into(), Outcome::Unavailable);
+    };
+    let real = &extension.setup;
+    let setup = Setup {
+        spec: real.spec.clone(),
+        secrets: real.secrets.clone(),
+        journal: Arc::default(),
+        outside: Arc::new(Nowhere::at(real.now_ms())),
+        limits: real.limits,
+    };
+    let (before, mut called) = (message_of(event, Default::default()), None);
+    let mut fetch = |request: &broker_extension::Request| {
+        called = Some(request.server.authority.clone());
+        Err("a trial sends no request".to_owned())
+    };
+    let ending =
+        Guest::new(&**program, Arc::new(setup)).map_err(Sensitive::from).and_then(|mut guest| {
+            guest.call(&mut Event::new(Hook::Start), &mut fetch).answer?;
+            let Ending { answer, deeds } = guest.call(event, &mut fetch);
+            Ok((answer?, deeds))
+        });
+    // The payload is the caller's own, but the secrets are not.
+    let shown = |text: &Sensitive| {
+        if real.secrets.is_empty() { text.reveal().to_owned() } else { text.to_string() }
+    };
+    let (answer, deeds) = match (called, ending) {
+        (Some(server), _) => {
+            let words = format!("it asks {server}, which a trial leaves out");
+            return (words, Outcome::Answered(Answer::Pass));
+        }
+        (None, Err(why)) => return (shown(&why), Outcome::Failed),
+        (None, Ok(ending)) => ending,
+    };
+    let (topic, after) =
+        (event.text(Field::Topic).unwrap_or_default(), message_of(event, Default::default()));
+    let mut words = match &answer {
+        Answer::Refuse(_, reason) => format!("it refuses the message: {}", shown(reason)),
+        Answer::Discard => "it discards the message".to_owned(),
+        _ if after == before => "it lets the message pass".to_owned(),
+        _ if before.is_some_and(|it| it.topic() == topic) => "it changes the message".to_owned(),
+        _ => format!("it moves the message to {topic}"),
+    };
+    for deed in deeds {
+        words += &match deed {
+            Deed::Publish(it) => {
+                format!(", and publishes to {}", it.text(Field::Topic).unwrap_or_default())
+            }
+            Deed::Disconnect(client_id) => format!(", and disconnects {client_id}"),
+        };
+    }
+    (words, Outcome::Answered(answer))
+}

@@ -1,0 +1,144 @@
+//! Lists, replays and discards dead letters.
+
+use std::time::{Duration, Instant};
+
+use broker_admin_api::{DeadLetterList, DeadLetterRequest, DeadLettersTaken, IntegrationKind};
+use broker_core::feed::{Accepted, FeedError, Queued};
+use broker_process::blocking::spawn_blocking;
+
+use super::plan::Key;
+use super::{Integrations, letter};
+
+/// The length of a list whose request gives no limit.
+const LIST_DEFAULT: u64 = 100;
+/// Letters in a list, and in one step of a replay.
+const PAGE_MAX: u64 = 1_000;
+/// A request begins no further step after this time.
+const STEPS_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Why a request for dead letters failed.
+#[derive(Debug, thiserror::Error)]
+pub enum DeadLetterError {
+    /// The rule or bridge does not exist.
+    #[error("no {kind} {name:?} has dead letters: name a rule or a bridge that is in force")]
+    Unknown {
+        /// The requested kind.
+        kind: &'static str,
+        /// The requested name.
+        name: String,
+    },
+    /// The queue cannot be read or changed.
+    #[error(transparent)]
+    Feed(#[from] FeedError),
+}
+
+/// What becomes of dead letters.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Disposal {
+    /// Queue them again.
+    Replay,
+    /// Delete them.
+    Discard,
+}
+
+impl Integrations {
+    /// Lists the oldest dead letters of a rule or bridge.
+    pub async fn dead_letters(
+        &self,
+        request: &DeadLetterRequest,
+    ) -> Result<DeadLetterList, DeadLetterError> {
+        let (key, total) = self.find(request)?;
+        let letters = self.oldest(&key, request.limit, letter::describe).await?;
+        Ok(DeadLetterList { total, letters })
+    }
+
+    /// The oldest messages that are kept aside.
+    pub(super) async fn oldest<T>(
+        &self,
+        key: &Key,
+        limit: Option<u64>,
+        describe: fn(&Queued) -> T,
+    ) -> Result<Vec<T>, FeedError> {
+        let limit = limit.unwrap_or(LIST_DEFAULT).min(PAGE_MAX);
+        let (mut letters, mut after, started) = (Vec::new(), 0, Instant::now());
+        while (letters.len() as u64) < limit && started.elapsed() < STEPS_TIMEOUT {
+            let page = self.page(key, after, limit - letters.len() as u64).await?;
+            let Some(last) = page.last() else { break };
+            after = last.number;
+            letters.extend(page.iter().map(describe));
+        }
+        Ok(letters)
+    }
+
+    /// Takes at most the letters that exist now, so one that fails again is not replayed twice.
+    pub async fn dispose(
+        &self,
+        request: &DeadLetterRequest,
+        disposal: Disposal,
+    ) -> Result<DeadLettersTaken, DeadLetterError> {
+        let (key, total) = self.find(request)?;
+        Ok(self.take(&key, request.limit.unwrap_or(total).min(total), disposal).await?)
+    }
+
+    /// Takes so many of the oldest messages that are kept aside.
+    pub(super) async fn take(
+        &self,
+        key: &Key,
+        mut remaining: u64,
+        disposal: Disposal,
+    ) -> Result<DeadLettersTaken, FeedError> {
+        let (mut taken, mut after, started) = (0, 0, Instant::now());
+        while remaining > 0 && started.elapsed() < STEPS_TIMEOUT {
+            let page = self.page(key, after, remaining).await?;
+            let Some(last) = page.last() else {
+                return Ok(DeadLettersTaken { taken, remaining: 0 });
+            };
+            after = last.number;
+            let numbers = match disposal {
+                Disposal::Replay => self.replay(key, &page).await?,
+                Disposal::Discard => page.iter().map(|kept| kept.number).collect(),
+            };
+            self.site.feeds.remove(&key.dead_feed(), &numbers).await?;
+            taken += numbers.len() as u64;
+            remaining -= numbers.len() as u64;
+            if numbers.len() < page.len() {
+                break;
+            }
+        }
+        Ok(DeadLettersTaken { taken, remaining })
+    }
+
+    /// Queues the letters that fit, so that no waiting message is pushed out. Gives their numbers.
+    async fn replay(&self, key: &Key, page: &[Queued]) -> Result<Vec<u64>, FeedError> {
+        let mut queue =
+            super::queue_status(&self.site.feeds, &self.site.feeds.specs(), &key.feed())
+                .ok_or(FeedError::Lost)?;
+        let fitting = page.iter().map(|kept| letter::replay(key, kept)).take_while(|letter| {
+            queue.messages += 1;
+            // The stored form of a stamp is shorter than its JSON.
+            queue.bytes +=
+                (letter.message.bytes() + broker_records::json_bytes(&letter.stamp)) as u64;
+            queue.messages == 1
+                || queue.messages <= queue.messages_max && queue.bytes <= queue.bytes_max
+        });
+        let fitting: Vec<_> = fitting.collect();
+        let answers = self.site.feeds.publish(&fitting).await?;
+        let queued = page.iter().zip(answers).filter(|(_, answer)| *answer == Accepted::Yes);
+        Ok(queued.map(|(kept, _)| kept.number).collect())
+    }
+
+    fn find(&self, request: &DeadLetterRequest) -> Result<(Key, u64), DeadLetterError> {
+        let key = Key::new(request.kind, &request.name);
+        match self.site.feeds.lag(&key.dead_feed()).filter(|_| key.kind != IntegrationKind::Schema)
+        {
+            Some(lag) => Ok((key, lag.messages)),
+            None => Err(DeadLetterError::Unknown { kind: key.kind.as_str(), name: key.name }),
+        }
+    }
+
+    async fn page(&self, key: &Key, after: u64, count: u64) -> Result<Vec<Queued>, FeedError> {
+        let (feeds, feed) = (self.site.feeds.clone(), key.dead_feed());
+        let read = move || feeds.peek(&feed, after, count.min(PAGE_MAX) as usize);
+        spawn_blocking(read).await.map_err(|_| FeedError::Unreadable)?
+    }
+}

@@ -1,0 +1,88 @@
+//! What rules, bridges and streams would do with a client's message.
+
+use broker_admin_api::{IntegrationKind, WayIntegration, WayIntegrationOutcome as Outcome};
+use broker_core::feed::Stamp;
+use broker_core::router::Message;
+use broker_pipeline::RuleRecord;
+use broker_records::Opaque;
+use broker_sql::{Context, Query};
+
+use super::plan::Key;
+use super::{Integrations, records_in, with_sql_message};
+
+impl Integrations {
+    /// The streams of the message's topic. A full one refuses a publisher that `can_be_told`, and no
+    /// other stream gets the message then.
+    pub fn explain_streams(
+        &self,
+        stamp: &Stamp,
+        message: &Message,
+        can_be_told: bool,
+    ) -> Vec<WayIntegration> {
+        let sessions = self.site.meta.sessions();
+        let without_room = if can_be_told { Outcome::Refused } else { Outcome::Dropped };
+        let one = |(name, takes): (String, bool)| {
+            let (outcome, why) = match takes {
+                _ if sessions.is_disk_low() => (without_room, "the disk is nearly full"),
+                false => (without_room, "it has no room for the message"),
+                true => (Outcome::Stored, "it is kept for replay"),
+            };
+            WayIntegration { kind: IntegrationKind::Stream, name, outcome, why: why.into() }
+        };
+        let all = sessions.try_streams(stamp, message).into_iter().map(one);
+        let (refusing, others): (Vec<_>, _) = all.partition(|it| it.outcome == Outcome::Refused);
+        if refusing.is_empty() { others } else { refusing }
+    }
+
+    /// Those whose feeds want the message, by kind and name. With `runs_sql` it may take long.
+    pub fn explain(&self, stamp: &Stamp, message: &Message, runs_sql: bool) -> Vec<WayIntegration> {
+        let sessions = self.site.meta.sessions();
+        let wanting = sessions.feeds().try_offer(stamp, message);
+        let streams = sessions.try_streams(stamp, message);
+        let by_stream = |record: &Opaque| {
+            let RuleRecord(spec) = (!streams.is_empty()).then(|| record.read())??;
+            let is_kept = streams.get(&spec.stream?.name).filter(|takes| **takes)?;
+            Query::parse(&spec.sql).ok()?.reads(message.topic()).then_some(is_kept)
+        };
+        let policy = self.site.meta.policy().borrow().policy.clone();
+        let explained = records_in(&policy).filter_map(|(kind, record)| {
+            let has_room = wanting.get(&Key::new(kind, &record.name).feed());
+            let (outcome, why) = match (has_room.or_else(|| by_stream(record))?, kind) {
+                (false, _) => (Outcome::Dropped, "its queue is full".to_owned()),
+                (true, IntegrationKind::Rule) if runs_sql => self.run(record, stamp, message),
+                (true, IntegrationKind::Rule) => {
+                    (Outcome::Queued, "FROM matches; give a payload to try the rest".to_owned())
+                }
+                (true, _) => (Outcome::Queued, "it is queued for the other broker".to_owned()),
+            };
+            Some(WayIntegration { kind, name: record.name.clone(), outcome, why })
+        });
+        let mut all: Vec<_> = explained.collect();
+        all.sort_by(|one, other| (one.kind, &one.name).cmp(&(other.kind, &other.name)));
+        all
+    }
+
+    fn run(&self, record: &Opaque, stamp: &Stamp, message: &Message) -> (Outcome, String) {
+        let query = record.read().and_then(|RuleRecord(spec)| Query::parse(&spec.sql).ok());
+        let unknown =
+            || (Outcome::Queued, "FROM matches, but this version can't run the SQL".to_owned());
+        let Some(query) = query else { return unknown() };
+        let now_ns = stamp.received_at.0.cast_signed().saturating_mul(1_000_000);
+        let schemas = self.site.schemas.current();
+        let mut named = query.schemas().into_iter().flatten();
+        if let Some(name) = named.find(|name| schemas.get(name).is_none()) {
+            return (Outcome::Queued, format!("it waits, because there is no schema {name:?}"));
+        }
+        let context = Context { rule: &record.name, now_ns, seed: 0, schemas: Some(&schemas) };
+        let node = self.site.name_of(stamp.node);
+        match with_sql_message(stamp, message, &node, |message| query.run(message, &context)) {
+            None => unknown(),
+            Some(Ok(rows)) => match rows.len() {
+                0 => (Outcome::NotMatched, "FROM matches, but the SQL gives no row".to_owned()),
+                1 => (Outcome::Matched, "the SQL gives a row, so the actions run".to_owned()),
+                n => (Outcome::Matched, format!("the SQL gives {n} rows, so the actions run")),
+            },
+            Some(Err(error)) => (Outcome::Failed, format!("it becomes a dead letter: {error}")),
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! Messages that waited for Mosquitto's bridges enter the queues of this broker's.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use broker_admin_api::IntegrationKind;
+use broker_config::BridgeSpec;
+use broker_core::feed::{Accepted, FeedError, Publication, Stamp};
+use broker_core::router::Message;
+
+use super::Integrations;
+use super::plan::{Definition, Key, feed_of};
+
+/// Messages that are proposed together.
+const BATCH_MESSAGES: usize = 1_024;
+
+impl Integrations {
+    /// Creates the bridges' queues with these messages. Call it before the first file is in force, so
+    /// that no newer message gets ahead of them.
+    pub async fn inherit(
+        &self,
+        bridges: &[BridgeSpec],
+        queues: BTreeMap<String, Vec<Message>>,
+    ) -> Result<(), FeedError> {
+        if queues.is_empty() {
+            return Ok(());
+        }
+        let key = |name: &str| Key::new(IntegrationKind::Bridge, name);
+        let feed = |spec: &BridgeSpec| {
+            feed_of(&key(&spec.name), &Definition::Bridge(Arc::new(spec.clone())))
+        };
+        let feeds = &self.site.feeds;
+        feeds.declare(0, bridges.iter().filter_map(feed).collect()).await?;
+        for (bridge, messages) in queues {
+            let publication = |message: &Message| Publication {
+                feed: Some(key(&bridge).feed()),
+                stamp: Stamp {
+                    feed: Some(key(&bridge).feed()),
+                    ..Stamp::of(self.site.meta.now(), &bridge, None)
+                },
+                message: message.clone(),
+            };
+            let mut taken = 0;
+            for batch in messages.chunks(BATCH_MESSAGES) {
+                let batch: Vec<_> = batch.iter().map(publication).collect();
+                let answers = feeds.publish(&batch).await?;
+                taken += answers.iter().filter(|answer| **answer == Accepted::Yes).count();
+            }
+            tracing::info!(
+                bridge,
+                messages = taken,
+                "the queue of Mosquitto's bridge is taken over"
+            );
+            if taken < messages.len() {
+                let messages = messages.len() - taken;
+                tracing::warn!(bridge, messages, "messages that don't fit the queue are left out");
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,163 @@
+//! Runs rules, sinks and bridges, each on a thread of its own, and declares streams.
+//!
+//! Layer: above the records and the feeds, below the admin API. Every broker joins the feed of every
+//! rule and bridge, and the replicated state shares out the messages.
+
+mod bridge;
+mod dead_letters;
+mod explain;
+mod flagged;
+mod health;
+mod inherited;
+mod lazy;
+mod letter;
+mod plan;
+mod rule;
+mod sink;
+mod streams;
+mod supervisor;
+mod thread;
+mod warnings;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use broker_admin_api::{IntegrationKind, IntegrationStatus, QueueStatus};
+use broker_core::feed::{Accepted, FeedError, FeedSpec, Publication};
+use broker_core::types::{Millis, NodeId};
+use broker_process::blocking::spawn_blocking;
+use futures::future::join_all;
+use tokio::sync::{mpsc, oneshot, watch};
+
+use broker_cluster::feeds::Feeds;
+use broker_cluster::meta::MetaGroup;
+use health::Health;
+use rule::Readings;
+use supervisor::Supervisor;
+use thread::Thread;
+
+pub use dead_letters::{DeadLetterError, Disposal};
+pub use flagged::review_feed;
+pub(crate) use letter::loop_guard;
+pub use plan::{records_in, records_of};
+pub use rule::with_sql_message;
+pub use thread::STACK_BYTES;
+
+/// The tables of a file whose records are committed. The sender is dropped once they are applied.
+type FileChange = (broker_config::Integrations, oneshot::Sender<()>);
+
+/// The cluster in which integrations run.
+pub struct Site {
+    pub meta: MetaGroup,
+    pub feeds: Feeds,
+    /// `None` for a stand-alone broker.
+    pub cluster_name: Option<String>,
+    pub data_dir: PathBuf,
+    pub readings: Readings,
+    pub schemas: crate::schemas::InForce,
+}
+
+impl Site {
+    /// The name of a broker, or its identity if it has left.
+    fn name_of(&self, node: NodeId) -> String {
+        self.meta.status().member(node).map_or_else(|| node.to_string(), |it| it.name.clone())
+    }
+}
+
+/// An integration, as the supervisor shows it to others.
+struct Entry {
+    version: String,
+    health: Arc<Health>,
+    thread: Thread,
+}
+
+/// The integrations of this broker. Cheap to clone.
+#[derive(Clone)]
+pub struct Integrations {
+    site: Arc<Site>,
+    entries: watch::Sender<Arc<[Entry]>>,
+    changes: mpsc::Sender<FileChange>,
+}
+
+impl Integrations {
+    /// Nothing runs until the supervisor does.
+    pub fn new(site: Site) -> (Self, Supervisor) {
+        let (changes, receiver) = mpsc::channel(1);
+        let this = Self { site: Arc::new(site), entries: watch::Sender::default(), changes };
+        (this.clone(), Supervisor::new(this, receiver))
+    }
+
+    /// Puts the tables of a stand-alone broker into force. Commit their records first.
+    pub async fn follow_file(&self, file: broker_config::Integrations) {
+        let (done, applied) = oneshot::channel();
+        // The end of the supervisor ends the process.
+        let _ = self.changes.send((file, done)).await;
+        let _ = applied.await;
+        self.site.schemas.settled(&self.site.meta).await;
+    }
+
+    /// Publishes a message as a rule does. Its schemas run on another thread than the caller's.
+    pub async fn publish(&self, message: Publication) -> Result<Vec<Accepted>, FeedError> {
+        let feeds = self.site.feeds.clone();
+        let judging = spawn_blocking(move || feeds.publish([&message]));
+        judging.await.map_err(|_| FeedError::Unavailable)?.await
+    }
+
+    /// Waits until there is an integration.
+    pub async fn any(&self) {
+        let _ = self.entries.subscribe().wait_for(|entries| !entries.is_empty()).await;
+    }
+
+    /// Lets the threads finish their batches, for a few seconds. End the supervisor first.
+    pub async fn stop(&self) {
+        let entries = self.entries.send_replace(Arc::default());
+        entries.iter().for_each(|entry| entry.thread.stop());
+        join_all(entries.iter().map(|entry| entry.thread.ended())).await;
+    }
+
+    /// The status of each rule, sink and bridge, ordered by kind and name.
+    pub fn status(&self) -> Vec<IntegrationStatus> {
+        let (entries, declared) = (Arc::clone(&self.entries.borrow()), self.site.feeds.specs());
+        let status = |Entry { version, health, .. }: &Entry| IntegrationStatus {
+            version: version.clone(),
+            // Before the queue, so that a window on its way there is in one of them.
+            backlog: self.backlog(&health.key.feed()),
+            queue: queue_status(&self.site.feeds, &declared, &health.key.feed()),
+            dead_letters: queue_status(&self.site.feeds, &declared, &health.key.dead_feed()),
+            ..health.status()
+        };
+        entries
+            .iter()
+            .filter(|it| it.health.key.kind != IntegrationKind::Stream)
+            .map(status)
+            .collect()
+    }
+
+    /// Tells how full each feed is that is declared now.
+    pub fn queues(&self) -> impl Fn(&str) -> Option<QueueStatus> {
+        let declared = self.site.feeds.specs();
+        move |feed| queue_status(&self.site.feeds, &declared, feed)
+    }
+}
+
+/// How full a feed is; `None` unless it is among the `declared` ones.
+pub(crate) fn queue_status(
+    feeds: &Feeds,
+    declared: &[FeedSpec],
+    feed: &str,
+) -> Option<QueueStatus> {
+    let spec = &declared[declared.binary_search_by_key(&feed, |spec| &spec.name).ok()?];
+    let lag = feeds.lag(feed)?;
+    Some(QueueStatus {
+        messages: lag.messages,
+        bytes: lag.bytes,
+        messages_max: spec.messages_max,
+        bytes_max: spec.bytes_max,
+        oldest_at: lag.oldest.map(seconds),
+        dropped: lag.dropped,
+    })
+}
+
+const fn seconds(time: Millis) -> i64 {
+    (time.0 / 1_000).cast_signed()
+}

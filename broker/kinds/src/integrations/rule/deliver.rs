@@ -1,0 +1,306 @@
+//! Hands a batch to a rule's targets until each row is taken or refused for good.
+
+use std::cell::{Cell, RefCell};
+use std::fmt::Display;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_core::feed::{Accepted, FeedMember as _, Publication};
+use broker_pipeline::Request;
+use broker_records::Digest;
+use broker_redact::Sensitive;
+use broker_sinks::{Doubt, Fault, Outcome};
+use futures::future::join_all;
+use tokio::sync::Mutex;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::Running;
+use super::batch::{Batch, Origin, Outputs, Undelivered};
+use super::batch_limit::BatchLimit;
+use super::line::{Evidence, Line, Progress, Turn};
+use crate::integrations::thread::BACKOFF;
+
+/// How long an unordered rule searches for a witness between two pauses.
+const SEARCH_TIME: Duration = Duration::from_secs(1);
+/// An ordered rule searches for this part of a pause. A target that recovers during a search takes one
+/// row ahead of its turn.
+const ORDERED_SEARCH_DIVISOR: u32 = 20;
+
+/// The rules of a broker write dead letters of this size in turns. Each letter is copied several times
+/// on its way into the log, and many rules may fail on one message.
+const LARGE_LETTERS_BYTES: usize = 256 << 10;
+/// A rule waits this long for its turn, so letters that the cluster doesn't take hold no other rule up.
+const LETTERS_WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// What the batches of one action share.
+#[derive(Default)]
+pub(super) struct Target {
+    evidence: RefCell<Evidence>,
+    /// Held while a row is tried ahead of its turn, so that its batch doesn't send it too.
+    scouting: Mutex<()>,
+    /// No witness is sought before this time.
+    next_search: Cell<Option<Instant>>,
+    batch_limit: RefCell<BatchLimit>,
+}
+
+/// One action's way to its target.
+struct Way<'a, T, S> {
+    name: &'a dyn Display,
+    target: &'a Target,
+    /// Gives one outcome for each row.
+    send: S,
+    /// Finds the action's first row among those of a message.
+    first_row: &'a dyn Fn(Batch) -> Option<(Origin, T)>,
+}
+
+impl Running<'_> {
+    /// Runs all actions at once, writes the dead letters, and then acknowledges.
+    pub(super) async fn deliver(&self, mut batch: Batch) {
+        let outputs = std::mem::take(&mut batch.outputs).into_iter();
+        let acting = outputs.map(async |(at, outputs)| (at, self.act(at, outputs).await));
+        for (action, Undelivered { refused, unsent }) in join_all(acting).await {
+            batch.leave_queued(unsent);
+            for (origin, reason) in refused {
+                batch.refuse(origin, Some(action), reason);
+            }
+        }
+        self.write_dead_letters_in_turn(&mut batch).await;
+        let (numbers, finished) = batch.finished();
+        self.context.health.count(|counts| *counts += finished);
+        self.member.acknowledge(&numbers);
+    }
+
+    async fn act(&self, at: usize, outputs: Outputs) -> Undelivered {
+        let (action, spec) = (&self.evaluator.rule.actions[at], &self.work.definition.spec);
+        if let Some(sink) = self.sink_of(action) {
+            let name = Digest::of(format!("{}/{at}", spec.name).as_bytes()).to_string();
+            let write = async |rows: &[(Origin, Arc<Request>)]| {
+                let requests =
+                    rows.iter().map(|(at, request)| (at.id, at.row, Arc::clone(request)));
+                let started = Instant::now();
+                let outcomes = sink.write(&name[..12], requests.collect(), spec.ordered).await;
+                // A message that stands alone may be what the server chokes on, if the server is there.
+                if let ([(_, request)], [Outcome::Retry(fault)]) = (rows, &outcomes[..])
+                    && started.elapsed() >= self.limits.timeout
+                    && request.runs_code()
+                    && sink.probe(None).await.is_ok()
+                {
+                    let reason = fault.to_string().into();
+                    let doubt = Doubt { reason, is_firm: false, is_singled_out: false };
+                    return vec![Outcome::Doubted(doubt)];
+                }
+                let limit = &self.targets[at].batch_limit;
+                if !outcomes.iter().all(|outcome| matches!(outcome, Outcome::Retry(_))) {
+                    limit.borrow_mut().passed(rows.len());
+                } else if rows.len() > 1
+                    && started.elapsed() < self.limits.timeout
+                    && sink.probe(None).await.is_ok()
+                {
+                    limit.borrow_mut().failed(rows.len());
+                }
+                outcomes
+            };
+            let first_row =
+                &|mut batch: Batch| batch.outputs.remove(&at)?.requests.into_iter().next();
+            let way = Way { name: action, target: &self.targets[at], send: write, first_row };
+            return self.retry(&way, outputs.requests).await;
+        }
+        let full = |publication: &Publication| {
+            Outcome::Refused(Sensitive::from(match publication.feed {
+                Some(_) => "its queue is full",
+                None => "the retained messages or the subscribers' queues are full",
+            }))
+        };
+        self.publish_all(action, outputs.publications, full).await
+    }
+
+    async fn write_dead_letters_in_turn(&self, batch: &mut Batch) {
+        let turns = &self.context.site.readings.letter_turns;
+        let _turn = match batch.failed_bytes() {
+            LARGE_LETTERS_BYTES.. => timeout(LETTERS_WAIT_MAX, turns.acquire()).await.ok(),
+            _ => None,
+        };
+        self.write_dead_letters(batch).await;
+    }
+
+    async fn write_dead_letters(&self, batch: &mut Batch) {
+        let (health, letters) = (&self.context.health, &self.evaluator.letters);
+        let (mut kept, mut announced) = (Vec::new(), Vec::new());
+        for (origin, queued, cause) in batch.dead_letters(&self.evaluator.rule.actions) {
+            health.error(cause.redacted(), "a message became a dead letter");
+            for letter in letters.write(queued, &cause) {
+                let list = if letter.feed.is_some() { &mut kept } else { &mut announced };
+                list.push((origin, letter));
+            }
+        }
+        // A full queue has counted the drop.
+        let publish = |rows| self.publish_all(&"dead letters", rows, |_| Outcome::Delivered);
+        let (kept, _) = tokio::join!(publish(kept), publish(announced));
+        batch.leave_queued(kept.unsent);
+        for (origin, reason) in kept.refused {
+            health.error(
+                reason.redacted(),
+                "a dead letter can't be kept, so its message stays queued",
+            );
+            batch.leave_queued([origin]);
+        }
+    }
+
+    /// The cluster's answers leave no doubt, so no row is tried ahead of its turn.
+    async fn publish_all(
+        &self,
+        name: &dyn Display,
+        rows: Vec<(Origin, Publication)>,
+        full: impl Fn(&Publication) -> Outcome,
+    ) -> Undelivered {
+        let send = async |rows: &[(Origin, Publication)]| self.publish(rows, &full).await;
+        self.retry(&Way { name, target: &Target::default(), send, first_row: &|_| None }, rows)
+            .await
+    }
+
+    async fn publish(
+        &self,
+        rows: &[(Origin, Publication)],
+        full: impl Fn(&Publication) -> Outcome,
+    ) -> Vec<Outcome> {
+        let retry = |reason: &str| Outcome::Retry(Fault::Unavailable(reason.into()));
+        let publications = rows.iter().map(|(_, row)| row);
+        let answers = match self.context.site.feeds.publish(publications.clone()).await {
+            Ok(answers) => answers,
+            Err(error) => return vec![retry(&error.to_string()); rows.len()],
+        };
+        let outcomes = answers.iter().zip(publications).map(|(answer, publication)| match answer {
+            Accepted::Yes | Accepted::Marked(_) => Outcome::Delivered,
+            Accepted::Refused(reason) => Outcome::Refused(reason.clone()),
+            Accepted::Full => full(publication),
+            Accepted::NoFeed => retry("its queue does not exist yet"),
+            Accepted::Invalid => Outcome::Refused(
+                "the message is too large, or its topic is invalid or reserved".into(),
+            ),
+        });
+        outcomes.collect()
+    }
+
+    /// Sends the rows in order, and repeats those that may succeed later, until the rule stops.
+    async fn retry<T>(
+        &self,
+        way: &Way<'_, T, impl AsyncFn(&[(Origin, T)]) -> Vec<Outcome>>,
+        rows: Vec<(Origin, T)>,
+    ) -> Undelivered {
+        let (mut problem, mut backoff) = (self.context.health.problem(), BACKOFF);
+        let evidence = &way.target.evidence;
+        drop(way.target.scouting.lock().await);
+        let mut line = Line::new(rows, &mut evidence.borrow_mut());
+        let mut count_max = self.limits.messages_max;
+        let capped = |count| way.target.batch_limit.borrow().cap(count);
+        while let Some(turn) = line.turn(capped(count_max)) {
+            let started = Instant::now();
+            let Progress { has_settled, fault, doubt, .. } =
+                self.attempt(way, &mut line, turn).await;
+            if has_settled {
+                backoff = BACKOFF;
+            }
+            count_max = match (turn, started.elapsed()) {
+                // A large attempt is wasted if all its rows fail.
+                _ if doubt.is_some() => 1,
+                (_, time) if has_settled && time < self.limits.timeout / 4 => {
+                    self.limits.messages_max.min(count_max * 2)
+                }
+                // A slow target would never finish the same rows in time.
+                (Turn::Others(count), time) if !has_settled && time >= self.limits.timeout => {
+                    count.div_ceil(2)
+                }
+                _ => count_max,
+            };
+            let pause = backoff.clone().pause();
+            let reason = match (fault, doubt) {
+                (Some(fault), _) => fault,
+                (None, Some(doubt)) => {
+                    let wants_witness = line.wants_witness(&doubt, &evidence.borrow());
+                    if wants_witness && self.search(way, &mut line, pause).await {
+                        continue;
+                    }
+                    format!("{}; messages wait until one passes", doubt.reason)
+                }
+                (None, None) => {
+                    problem.clear();
+                    continue;
+                }
+            };
+            problem.set(format_args!("{}: {reason}", way.name));
+            self.context.health.count(|counts| counts.retries += 1);
+            if self.context.unless_stopped(sleep(backoff.pause())).await.is_none() {
+                break;
+            }
+        }
+        line.undelivered()
+    }
+
+    async fn attempt<T>(
+        &self,
+        way: &Way<'_, T, impl AsyncFn(&[(Origin, T)]) -> Vec<Outcome>>,
+        line: &mut Line<T>,
+        turn: Turn,
+    ) -> Progress {
+        let started = Instant::now();
+        let outcomes = (way.send)(line.rows(turn)).await;
+        let has_failed = outcomes.iter().any(|outcome| *outcome != Outcome::Delivered);
+        line.was_unanswered |= has_failed && started.elapsed() >= self.limits.timeout;
+        line.settle(turn, outcomes, &mut way.target.evidence.borrow_mut())
+    }
+
+    /// Tries the rows behind the suspects in order, first of this batch and then of the queue. Gives
+    /// whether one has passed. `pause` is the one that follows otherwise.
+    async fn search<T>(
+        &self,
+        way: &Way<'_, T, impl AsyncFn(&[(Origin, T)]) -> Vec<Outcome>>,
+        line: &mut Line<T>,
+        pause: Duration,
+    ) -> bool {
+        let is_ordered = self.work.definition.spec.ordered;
+        let time = if is_ordered { pause / ORDERED_SEARCH_DIVISOR } else { SEARCH_TIME };
+        let (started, next_search) = (Instant::now(), &way.target.next_search);
+        if next_search.get().is_some_and(|next| started < next) {
+            return false;
+        }
+        loop {
+            let end = if line.has_others() {
+                let Progress { has_passed, fault, .. } =
+                    self.attempt(way, line, Turn::Others(1)).await;
+                (has_passed || fault.is_some()).then_some(has_passed)
+            } else {
+                self.scout(way).await
+            };
+            let spent = started.elapsed();
+            if is_ordered && end != Some(true) && spent >= self.limits.timeout {
+                // One attempt without an answer takes far more than the share of a search.
+                next_search.set(Some(started + spent * ORDERED_SEARCH_DIVISOR));
+            }
+            if end.is_some() || spent >= time {
+                return end == Some(true);
+            }
+        }
+    }
+
+    /// Tries the next message that is in no batch yet. See [`Evidence::scouted`].
+    async fn scout<T>(
+        &self,
+        way: &Way<'_, T, impl AsyncFn(&[(Origin, T)]) -> Vec<Outcome>>,
+    ) -> Option<bool> {
+        let (evidence, _turn) = (&way.target.evidence, way.target.scouting.lock().await);
+        let Ok(schemas) = self.settled_schemas().await else { return Some(false) };
+        let after = evidence.borrow().scouted_until.max(self.dispatched_until.get());
+        let Some(queued) = self.member.next_after(after) else { return Some(false) };
+        let (mut batch, number) = (Batch::default(), queued.number);
+        self.evaluate(&mut batch, queued, schemas.as_ref());
+        self.trail.rest();
+        let Some(row) =
+            (way.first_row)(batch).filter(|(row, _)| !evidence.borrow().has_passed(*row))
+        else {
+            evidence.borrow_mut().scouted_until = number;
+            return None;
+        };
+        let outcome = (way.send)(std::slice::from_ref(&row)).await.pop()?;
+        evidence.borrow_mut().scouted(row.0, &outcome)
+    }
+}

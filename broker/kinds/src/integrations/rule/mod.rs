@@ -1,0 +1,276 @@
+//! The thread of a rule: it reads its feed, evaluates, delivers in batches, and acknowledges.
+
+mod batch;
+mod batch_limit;
+mod deliver;
+mod evaluate;
+mod fill;
+mod line;
+mod readings;
+mod replay;
+mod schemas;
+mod trail;
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, VecDeque};
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_admin_api::IntegrationKind;
+use broker_config::BatchSpec;
+use broker_core::feed::{FeedError, FeedMember as _, Queued};
+use broker_core::types::NodeId;
+use broker_pipeline::Action;
+use broker_schema::Schemas;
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::letter::Letters;
+use super::plan::RuleDefinition;
+use super::sink::{PROBE_INTERVAL, SinkHandle};
+use super::thread::{BACKOFF, Context, Work};
+use batch::Batch;
+use broker_cluster::feeds::Member;
+use broker_cluster::{Environment as _, Process};
+use deliver::Target;
+use evaluate::{Evaluator, Occasion};
+use fill::Filler;
+use trail::{DEATHS_MAX, Trail};
+
+pub use evaluate::with_sql_message;
+pub use readings::Readings;
+
+/// The batches that an unordered rule has under way.
+const BATCHES_MAX: usize = 4;
+/// How often a rule that waits for its successor checks whether the edit was undone.
+const SUCCESSOR_POLL: Duration = Duration::from_millis(100);
+
+/// A rule and the sinks of its definition.
+#[derive(Clone)]
+pub(super) struct RuleWork {
+    pub(super) definition: Arc<RuleDefinition>,
+    pub(super) sinks: BTreeMap<String, SinkHandle>,
+}
+
+impl Work for RuleWork {
+    async fn run(&mut self, context: &Context) -> Result<(), String> {
+        let (work, spec, mut seed) = (&*self, &self.definition.spec, [0; 16]);
+        Process::fill_random(&mut seed).map_err(|error| error.to_string())?;
+        let filler = Filler::of(context, spec);
+        if let Some(filler) = &filler {
+            // A start such as `new` counts from now, even if the rule has to wait for its sink.
+            context.unless_stopped(filler.place()).await.transpose()?;
+        }
+        let evaluator = Evaluator {
+            rule: self.definition.compile()?,
+            letters: Letters { key: context.health.key.clone(), topic: spec.dead_letter_topic() },
+            seed: u128::from_le_bytes(seed),
+        };
+        let limits = Limits::of(&self.definition);
+        let serve = async |member: &Member| {
+            let running = Running {
+                work,
+                context,
+                member,
+                limits,
+                targets: evaluator.rule.actions.iter().map(|_| Target::default()).collect(),
+                evaluator,
+                trail: Trail::open(&context.site.data_dir, &spec.name),
+                nodes: RefCell::default(),
+                dispatched_until: Cell::new(0),
+            };
+            let fill = async {
+                context.unless_stopped(filler.as_ref()?.run(&running.evaluator.rule.query)).await
+            };
+            tokio::select! {
+                result = running.serve() => result,
+                Some(never) = fill => match never {},
+                never = running.probe() => match never {},
+            }
+        };
+        let takes_turns = spec.ordered || filler.is_some();
+        context.as_member(takes_turns, serve).await.map_err(|error| error.to_string())
+    }
+}
+
+/// The lowest limits among a rule's sinks. A rule without sinks doesn't linger.
+#[derive(Clone, Copy)]
+struct Limits {
+    messages_max: usize,
+    bytes_max: usize,
+    linger: Duration,
+    timeout: Duration,
+    batches_max: usize,
+}
+
+impl Limits {
+    fn of(rule: &RuleDefinition) -> Self {
+        let default = BatchSpec { linger_milliseconds: 0, ..BatchSpec::default() };
+        let lowest = |limit: fn(BatchSpec) -> u32| {
+            rule.sinks.iter().map(|sink| limit(sink.batch)).min().unwrap_or(limit(default))
+        };
+        let timeout = rule.sinks.iter().map(|sink| sink.timeout_milliseconds).min();
+        Self {
+            messages_max: lowest(|batch| batch.messages_max) as usize,
+            bytes_max: lowest(|batch| batch.bytes_max) as usize,
+            linger: Duration::from_millis(lowest(|batch| batch.linger_milliseconds).into()),
+            timeout: timeout.map_or(Duration::MAX, |it| Duration::from_millis(it.into())),
+            batches_max: if rule.spec.ordered { 1 } else { BATCHES_MAX },
+        }
+    }
+}
+
+/// The next batch, while it grows.
+#[derive(Default)]
+struct Intake {
+    batch: Batch,
+    /// When the batch has lingered long enough; `None` while it is empty.
+    due: Option<Instant>,
+    /// Messages that were read, but not evaluated.
+    unread: VecDeque<Queued>,
+}
+
+/// A rule that is a member of its feed.
+struct Running<'a> {
+    work: &'a RuleWork,
+    context: &'a Context,
+    member: &'a Member,
+    evaluator: Evaluator,
+    limits: Limits,
+    /// One for each action.
+    targets: Vec<Target>,
+    trail: Trail,
+    /// The names of the brokers that messages came from.
+    nodes: RefCell<BTreeMap<NodeId, String>>,
+    /// The highest number of a message in a batch that has left.
+    dispatched_until: Cell<u64>,
+}
+
+impl Running<'_> {
+    /// Fills the next batch while the targets work on the ones before it.
+    async fn serve(&self) -> Result<(), FeedError> {
+        let (mut intake, mut under_way) = (Intake::default(), FuturesUnordered::new());
+        let mut stopped = std::pin::pin!(self.context.stopped());
+        loop {
+            let has_room = under_way.len() < self.limits.batches_max;
+            tokio::select! {
+                biased;
+                () = &mut stopped => break,
+                Some(()) = under_way.next() => {}
+                batch = self.fill(&mut intake, has_room) => under_way.push(self.deliver(batch?)),
+            }
+            // A long queue whose messages give no rows would never let the timers run.
+            tokio::task::coop::consume_budget().await;
+        }
+        under_way.count().await;
+        Ok(())
+    }
+
+    /// Gives the batch when it is full or due, but only if it `may_leave`. Cancel-safe.
+    async fn fill(&self, intake: &mut Intake, may_leave: bool) -> Result<Batch, FeedError> {
+        let Limits { messages_max, bytes_max, linger, .. } = self.limits;
+        let Intake { batch, due, unread } = intake;
+        let mut schemas = None;
+        while batch.messages.len() < messages_max && batch.bytes < bytes_max {
+            while unread.front().is_some_and(|queued| self.is_for_successor(queued)) {
+                self.trail.rest();
+                sleep(SUCCESSOR_POLL).await;
+            }
+            if !unread.is_empty() && schemas.is_none() {
+                schemas = self.schemas().await;
+            }
+            if let Some(queued) = unread.pop_front() {
+                self.evaluate(batch, queued, schemas.as_ref());
+                due.get_or_insert_with(|| Instant::now() + linger);
+                continue;
+            }
+            self.trail.rest();
+            let read = self.member.read(messages_max - batch.messages.len(), bytes_max);
+            let read = match due.filter(|_| may_leave) {
+                Some(_) if linger.is_zero() => break,
+                Some(due) => timeout_at(due, read).await,
+                None => Ok(read.await),
+            };
+            let Ok(read) = read else { break };
+            // These messages may be of a newer version.
+            (*unread, schemas) = (read?.into(), None);
+        }
+        self.trail.rest();
+        if !may_leave {
+            std::future::pending::<()>().await;
+        }
+        *due = None;
+        let numbers = batch.messages.iter().map(|(queued, _)| queued.number);
+        self.dispatched_until.set(numbers.fold(self.dispatched_until.get(), u64::max));
+        Ok(std::mem::take(batch))
+    }
+
+    /// Adds a message to a batch. The caller lets the trail rest before it waits.
+    fn evaluate(&self, batch: &mut Batch, queued: Queued, schemas: Option<&Schemas>) {
+        let (site, mut nodes) = (&self.context.site, self.nodes.borrow_mut());
+        let node = nodes.entry(queued.stamp.node).or_insert_with_key(|node| site.name_of(*node));
+        let now_ns = i64::try_from(jiff::Timestamp::now().as_nanosecond()).unwrap_or(i64::MAX);
+        let reading = if self.trail.begin(queued.number) {
+            let (kind, topic) = (IntegrationKind::Rule.as_str(), queued.message.topic());
+            let readers = site.feeds.count_wanting(kind, topic);
+            Ok(site.readings.of(queued.number, queued.message.bytes(), readers))
+        } else {
+            Err(format!(
+                "the broker died {DEATHS_MAX} times while the rule evaluated this message: give the \
+                 broker more memory, or simplify the rule"
+            ))
+        };
+        self.evaluator.add(batch, queued, Occasion { node, now_ns, reading, schemas });
+    }
+
+    /// Whether the message belongs to a new `FROM` that another broker has declared first.
+    fn is_for_successor(&self, queued: &Queued) -> bool {
+        if self.evaluator.reads(queued) {
+            return false;
+        }
+        let (declared, own) = (self.context.site.feeds.specs(), self.context.health.key.feed());
+        let mut filters = declared.iter().filter(|it| it.name == own).flat_map(|it| &it.filters);
+        filters.any(|filter| mqtt_protocol::topic::matches(filter, queued.message.topic()))
+    }
+
+    /// Checks the sinks and statements, so that the status names a fault before a message meets it.
+    async fn probe(&self) -> Infallible {
+        let (mut problem, mut backoff) = (self.context.health.problem(), BACKOFF);
+        loop {
+            let pause = if let Some(fault) = self.first_fault().await {
+                problem.set(fault);
+                backoff.pause()
+            } else {
+                problem.clear();
+                backoff = BACKOFF;
+                PROBE_INTERVAL
+            };
+            self.context.health.probed();
+            sleep(pause).await;
+        }
+    }
+
+    async fn first_fault(&self) -> Option<String> {
+        if let Err(fault) = self.settled_schemas().await {
+            return Some(fault);
+        }
+        for action in &self.evaluator.rule.actions {
+            if let (Action::Sink { template, .. }, Some(sink)) = (action, self.sink_of(action))
+                && let Err(fault) = sink.probe(template.statement()).await
+            {
+                return Some(format!("{action}: {fault}"));
+            }
+        }
+        None
+    }
+
+    fn sink_of(&self, action: &Action) -> Option<&SinkHandle> {
+        match action {
+            // The rule compiles only if its definition has the sink.
+            Action::Sink { name, .. } => Some(&self.work.sinks[name]),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! Declares streams into the replicated state, and reports what they hold.
+
+use broker_admin_api::{
+    IntegrationKind, IntegrationStatus, StreamBacklog, StreamGroupStatus, StreamStatus,
+};
+use broker_cluster::streams::Streams;
+use broker_config::stream_address::Start;
+use broker_config::{StreamGroup, StreamWhenFull};
+use broker_core::feed::{FeedError, FeedPlace};
+use broker_core::streams::{GroupSpec, GroupStart, StreamSpec, StreamStore};
+
+use super::plan::Plan;
+use super::{Entry, Integrations};
+
+impl Integrations {
+    /// A handle to the streams.
+    pub fn streams(&self) -> Streams {
+        self.site.feeds.streams()
+    }
+
+    /// Declares the plan's streams, and logs those that are deleted. Gives the ones in force.
+    pub(super) async fn declare_streams(
+        &self,
+        serial: u64,
+        plan: &Plan,
+    ) -> Result<Vec<StreamSpec>, String> {
+        let streams = self.streams();
+        let before = streams.store().specs();
+        streams.declare(serial, plan.streams(&before)).await.map_err(in_words)?;
+        for gone in before.iter().filter(|it| streams.store().bounds(&it.name).is_none()) {
+            tracing::warn!(
+                stream = gone.name,
+                "a stream is deleted, because its definition is gone"
+            );
+        }
+        Ok(streams.store().specs())
+    }
+
+    /// The status of each stream, ordered by name.
+    pub fn stream_status(&self) -> Vec<IntegrationStatus> {
+        let (entries, streams) = (self.entries.borrow().clone(), self.streams());
+        let declared = streams.store().specs();
+        let status = |Entry { version, health, .. }: &Entry| {
+            let spec = declared.iter().find(|spec| spec.name == health.key.name);
+            let stream = spec.and_then(|spec| self.contents(streams.store(), spec));
+            IntegrationStatus { version: version.clone(), stream, ..health.status() }
+        };
+        entries
+            .iter()
+            .filter(|it| it.health.key.kind == IntegrationKind::Stream)
+            .map(status)
+            .collect()
+    }
+
+    fn contents(&self, store: &StreamStore, spec: &StreamSpec) -> Option<StreamStatus> {
+        let stats = store.stats(&spec.name)?;
+        Some(StreamStatus {
+            topics: spec.filters.clone(),
+            messages: stats.messages,
+            bytes: stats.bytes,
+            bytes_max: stats.bytes_max,
+            age_seconds_max: spec.age_millis_max.map(|millis| millis / 1_000),
+            refuses_when_full: spec.refuses,
+            refusing: stats.is_refusing,
+            oldest_at: stats.oldest_id.map(seconds),
+            newest_at: stats.oldest_id.map(|_| seconds(stats.bounds.last_id)),
+            appended: stats.bounds.end,
+            refused: stats.refused,
+            groups: self.stream_groups(&spec.name),
+        })
+    }
+
+    /// The groups of a stream, ordered by name.
+    pub fn stream_groups(&self, stream: &str) -> Vec<StreamGroupStatus> {
+        let sessions = self.site.meta.sessions();
+        let time_of = |offset| sessions.streams().id_near(stream, offset).map(seconds);
+        let groups = sessions.stream_groups(stream).into_iter().map(|group| StreamGroupStatus {
+            name: group.name,
+            declared: group.is_declared,
+            members: group.members,
+            lag: group.lag,
+            oldest_at: group.oldest_offset.and_then(time_of),
+            in_flight: group.in_flight,
+            given_up: group.given_up,
+            missed: group.missed,
+        });
+        groups.collect()
+    }
+
+    /// How far a feed is behind its stream; `None` if it has none.
+    pub(super) fn backlog(&self, feed: &str) -> Option<StreamBacklog> {
+        let sessions = self.site.meta.sessions();
+        let (store, place) = (sessions.streams(), sessions.feeds().place(feed)?);
+        let (bounds, (_, offset)) = (store.bounds(&place.stream)?, next_of(store, &place)?);
+        let lag = bounds.end.saturating_sub(offset.max(bounds.first));
+        Some(StreamBacklog { stream: place.stream, lag })
+    }
+}
+
+/// A stream's definition as the log holds it.
+pub(super) fn spec_of(spec: broker_config::StreamSpec) -> StreamSpec {
+    let group = |group: StreamGroup| GroupSpec {
+        start: match group.start() {
+            Start::First => GroupStart::First,
+            Start::New => GroupStart::New,
+            Start::Ago(millis) => GroupStart::Ago(millis),
+            Start::From(id) => GroupStart::From(id),
+        },
+        name: group.name,
+        ack_timeout_millis: u64::from(group.ack_timeout_seconds) * 1_000,
+        tries_max: group.tries_max,
+    };
+    StreamSpec {
+        name: spec.name,
+        filters: spec.topics,
+        bytes_max: spec.retention.bytes,
+        age_millis_max: spec.retention.age_seconds.map(|age| age.saturating_mul(1_000)),
+        refuses: spec.when_full == StreamWhenFull::Refuse,
+        groups: spec.groups.into_iter().map(group).collect(),
+    }
+}
+
+/// The incarnation and the offset at which a feed goes on; `None` without its stream.
+pub(super) fn next_of(store: &StreamStore, place: &FeedPlace) -> Option<(u64, u64)> {
+    let incarnation = store.bounds(&place.stream)?.incarnation;
+    let next = place.next.filter(|(known, _)| *known == incarnation);
+    next.or_else(|| Some((incarnation, store.seek(&place.stream, place.least_id)?)))
+}
+
+/// The error's own words are about rules and bridges.
+pub(super) fn in_words(error: FeedError) -> String {
+    match error {
+        FeedError::TooOld => "streams need feature level 8: upgrade all brokers".to_owned(),
+        FeedError::TooLarge => {
+            "the definitions of all streams are too long together: remove some topics".to_owned()
+        }
+        other => other.to_string(),
+    }
+}
+
+/// The time of an identifier, in Unix seconds.
+const fn seconds(id: u64) -> i64 {
+    (id / 1_000_000).cast_signed()
+}

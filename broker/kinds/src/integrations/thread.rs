@@ -1,0 +1,184 @@
+//! The thread of one integration: its start, its restarts and its end.
+
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_admin_api::IntegrationState;
+use broker_backoff::Backoff;
+use broker_core::feed::{FeedError, FeedMember as _};
+use futures::FutureExt as _;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::Site;
+use super::health::Health;
+use broker_cluster::feeds::Member;
+use broker_process::vital::panic_message;
+
+/// How long the work under way may go on after the request to stop.
+const FINISH_TIMEOUT: Duration = Duration::from_millis(3_200);
+/// How long the last acknowledgements may take.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
+/// From the request to stop until nobody waits for the thread.
+const END_TIMEOUT: Duration = Duration::from_millis(4_500);
+/// The pauses between two attempts.
+pub(super) const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), PAUSE_MAX);
+const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// The evaluation of SQL recurses. Only touched pages cost memory.
+pub const STACK_BYTES: usize = 8 << 20;
+
+/// The work of a thread.
+pub(super) trait Work: Send + 'static {
+    /// Works until the end. After an error or a panic it is called again.
+    async fn run(&mut self, context: &Context) -> Result<(), String>;
+}
+
+/// The supervisor's handle of a thread.
+#[derive(Clone, Default)]
+pub(super) struct Thread(watch::Sender<bool>);
+
+impl Thread {
+    /// Starts the thread. Its work begins when the `previous` one has ended.
+    pub(super) fn start(
+        &self,
+        site: Arc<Site>,
+        health: Arc<Health>,
+        previous: Option<Self>,
+        work: impl Work,
+    ) -> std::io::Result<()> {
+        let builder = std::thread::Builder::new().name(health.key.feed()).stack_size(STACK_BYTES);
+        let context = Context { site, health, stop: self.0.subscribe() };
+        builder.spawn(move || context.main(previous, work)).map(drop)
+    }
+
+    pub(super) fn stop(&self) {
+        self.0.send_replace(true);
+    }
+
+    pub(super) fn is_running(&self) -> bool {
+        !self.0.is_closed()
+    }
+
+    /// Waits for the end, but not for a thread that hangs.
+    pub(super) async fn ended(&self) {
+        let _ = timeout(END_TIMEOUT, self.0.closed()).await;
+    }
+}
+
+/// What every integration works with.
+pub(super) struct Context {
+    pub(super) site: Arc<Site>,
+    pub(super) health: Arc<Health>,
+    stop: watch::Receiver<bool>,
+}
+
+impl Context {
+    fn main(self, previous: Option<Thread>, mut work: impl Work) {
+        let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+            Ok(runtime) => runtime,
+            Err(error) => return self.health.fail(format!("its thread can't start: {error}")),
+        };
+        runtime.block_on(async {
+            if let Some(previous) = previous {
+                previous.ended().await;
+            }
+            repeat(&self.health, &self.stop, async || work.run(&self).await).await;
+        });
+        // The look-up of a host name may hang.
+        runtime.shutdown_background();
+    }
+
+    /// Waits for the request to stop.
+    pub(super) async fn stopped(&self) {
+        let _ = self.stop.clone().wait_for(|stop| *stop).await;
+    }
+
+    /// Gives `None` if the request to stop comes first.
+    pub(super) async fn unless_stopped<T>(&self, future: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            biased;
+            () = self.stopped() => None,
+            value = future => Some(value),
+        }
+    }
+
+    /// Joins the integration's feed, and works until the membership or the work ends. A member that
+    /// `takes_turns` stands by while another broker has the turn.
+    pub(super) async fn as_member(
+        &self,
+        takes_turns: bool,
+        work: impl AsyncFnOnce(&Member) -> Result<(), FeedError>,
+    ) -> Result<(), FeedError> {
+        let feed = self.health.key.feed();
+        let Some(member) = self.unless_stopped(self.site.feeds.join(&feed)).await.transpose()?
+        else {
+            return Ok(());
+        };
+        let serve = async {
+            if takes_turns {
+                self.health.enter(IntegrationState::Standby);
+                let Some(turn) = self.unless_stopped(member.turn()).await else { return Ok(()) };
+                turn?;
+            }
+            self.health.enter(IntegrationState::Running);
+            tracing::info!(integration = feed, "an integration runs on this broker");
+            work(&member).await
+        };
+        let result = tokio::select! {
+            biased;
+            () = member.lost() => Err(FeedError::Lost),
+            result = serve => result,
+            () = self.stopped().then(|()| sleep(FINISH_TIMEOUT)) => Ok(()),
+        };
+        let _ = timeout(LEAVE_TIMEOUT, member.leave()).await;
+        result
+    }
+}
+
+/// Runs the work again after each error or panic, until it ends or is told to `stop`.
+async fn repeat(
+    health: &Health,
+    stop: &watch::Receiver<bool>,
+    mut work: impl AsyncFnMut() -> Result<(), String>,
+) {
+    let is_stopped = || *stop.borrow() || stop.has_changed().is_err();
+    let mut backoff = BACKOFF;
+    while !is_stopped() {
+        let started = Instant::now();
+        let reason = match AssertUnwindSafe(work()).catch_unwind().await {
+            Ok(Ok(())) => return,
+            Ok(Err(_)) if is_stopped() => return,
+            Ok(Err(reason)) => reason,
+            Err(panic) => format!("it panicked and starts again: {}", panic_message(&*panic)),
+        };
+        health.fail(reason);
+        if started.elapsed() > PAUSE_MAX {
+            backoff = BACKOFF;
+        }
+        let _ = timeout(backoff.pause(), stop.clone().wait_for(|stop| *stop)).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use broker_admin_api::IntegrationKind;
+
+    use super::*;
+    use crate::integrations::plan::Key;
+
+    #[tokio::test(start_paused = true)]
+    async fn work_starts_again_after_a_panic_and_the_status_says_so() {
+        let health = Health::new(Key::new(IntegrationKind::Rule, "r"), None);
+        let (thread, mut runs) = (Thread::default(), 0);
+        let work = async || {
+            runs += 1;
+            assert!(runs > 2, "run {runs}");
+            thread.stop();
+            Err("stopped".to_owned())
+        };
+        repeat(&health, &thread.0.subscribe(), work).await;
+        assert_eq!(runs, 3);
+        assert_eq!(health.status().problem.unwrap(), "it panicked and starts again: run 2");
+    }
+}

@@ -1,0 +1,118 @@
+//! The schemas in force on this broker: their records are compiled once, and all threads share the result.
+//!
+//! A worker confirms a policy only when it has that policy's schemas. So the listeners of a broker that
+//! starts stay closed until they are compiled.
+
+mod births;
+mod compiled;
+mod status;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_admin_api::SchemaFailure;
+use broker_cluster::feeds::{Gates, Judge};
+use broker_cluster::meta::MetaGroup;
+use broker_core::feed::FeedError;
+use broker_gate::Site;
+use broker_schema::Schemas;
+use tokio::sync::watch;
+
+use crate::integrations::STACK_BYTES;
+use broker_process::blocking::aside;
+pub use compiled::Compiled;
+
+/// The least time between two lines about failures, however many devices fail.
+const LOG_PAUSE: Duration = Duration::from_secs(5);
+
+/// The compiled schemas. Cheap to clone. The default has none.
+#[derive(Clone, Default)]
+pub struct InForce(watch::Sender<Arc<Compiled>>);
+
+impl InForce {
+    /// Tells of each change.
+    pub fn watch(&self) -> watch::Receiver<Arc<Compiled>> {
+        self.0.subscribe()
+    }
+
+    /// The schemas as they are compiled now. They may lag behind the records for a moment.
+    pub fn current(&self) -> Schemas {
+        self.0.borrow().schemas.clone()
+    }
+
+    /// Waits until there is a schema.
+    pub async fn any(&self) {
+        let _ = self.watch().wait_for(|compiled| !compiled.entries.is_empty()).await;
+    }
+
+    /// Waits until the records that this broker has applied are compiled.
+    pub async fn settled(&self, meta: &MetaGroup) -> Schemas {
+        let (mut compiled, mut policies) = (self.watch(), meta.policy());
+        loop {
+            let policy = Arc::clone(&policies.borrow_and_update().policy);
+            let current = Arc::clone(&compiled.borrow_and_update());
+            if current.covers(&policy) {
+                return current.schemas.clone();
+            }
+            tokio::select! {
+                _ = compiled.changed() => {}
+                // A schema may be removed before it is compiled.
+                Ok(()) = policies.changed() => {}
+            }
+        }
+    }
+
+    /// The gates of messages that no worker admits.
+    pub fn gates(&self, meta: &MetaGroup) -> Gates {
+        let (compiled, policies) = (self.watch(), meta.policy());
+        Arc::new(move || {
+            let policy = Arc::clone(&policies.borrow().policy);
+            let current = Arc::clone(&compiled.borrow());
+            let gate =
+                current.covers(&policy).then(|| current.gate()).ok_or(FeedError::Compiling)?;
+            Ok(gate.map(|mut gate| -> Judge { Box::new(move |arrival, _| gate.decide(arrival)) }))
+        })
+    }
+
+    /// Compiles the records whenever they change, until it is dropped. A task of the main thread.
+    pub async fn follow(self, meta: MetaGroup, site: Site) {
+        let births = Arc::new(births::RetainedBirths(meta.retained()));
+        self.0.send_replace(Arc::new(Compiled::reading(births)));
+        let mut policies = meta.policy();
+        loop {
+            let policy = Arc::clone(&policies.borrow_and_update().policy);
+            let before = Arc::clone(&self.0.borrow());
+            if !before.is_of(&policy) {
+                let site = site.clone();
+                match aside("schemas", STACK_BYTES, move || before.next(&policy, site)).await {
+                    Ok(next) => drop(self.0.send_replace(Arc::new(next))),
+                    // The end of this task ends the broker, which could not keep its promise.
+                    Err(error) => return tracing::error!(%error, "the schemas can't be compiled"),
+                }
+            }
+            if policies.changed().await.is_err() {
+                return std::future::pending().await;
+            }
+        }
+    }
+
+    /// Logs the newest failure now and then. A client of MQTT 3 is told nothing, so people look here.
+    pub async fn log_failures(self) {
+        loop {
+            self.any().await;
+            tokio::time::sleep(LOG_PAUSE).await;
+            let news = self.0.borrow().tallies.take_news();
+            if let Some((failures, schema, last)) = news {
+                let SchemaFailure { client_id, topic, reason, .. } = last;
+                tracing::info!(
+                    failures,
+                    schema,
+                    client_id,
+                    topic,
+                    reason,
+                    "a message failed a schema"
+                );
+            }
+        }
+    }
+}

@@ -1,0 +1,191 @@
+//! The port of enrolment and its thread. IO.
+//!
+//! Handshakes and signatures run on that one thread, so they take at most one core and delay no worker.
+
+use std::collections::VecDeque;
+use std::convert::Infallible;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use broker_config::{Config, Enrolment};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::task::{AbortHandle, JoinSet};
+use tokio_rustls::TlsAcceptor;
+
+use super::desk::{Desk, Peer};
+use super::files::{EnrolmentFileError, Files};
+use super::http::answer;
+use crate::side_thread;
+use broker_cluster::records::Records;
+use broker_cluster::threads::Gate;
+use broker_process::sync::lock;
+use broker_tls::enrolment::server_config;
+use broker_tls::{TlsClock, TlsStore, WATCH_INTERVAL};
+
+/// Longest life of a connection, which carries one request.
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
+/// While all places are taken, a connection of this age loses its place to a new one. A small
+/// device on a mobile network needs several seconds for its handshake.
+const CROWDED_TIMEOUT: Duration = Duration::from_secs(10);
+/// Longest head of a request.
+const HEAD_BYTES_MAX: usize = 16 * 1024;
+/// Pause after the system had no file descriptor left.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// Why the endpoint cannot be opened.
+#[derive(Debug)]
+pub enum EndpointError {
+    /// A configured file is missing or invalid.
+    Files(EnrolmentFileError),
+    /// The address cannot be bound.
+    Bind(SocketAddr, io::Error),
+}
+
+/// The bound port and the files, before the thread runs.
+pub struct Endpoint {
+    config: Enrolment,
+    is_tls13_only: bool,
+    files: Files,
+    socket: std::net::TcpListener,
+}
+
+impl Endpoint {
+    /// Reads the files and binds the port; `None`: enrolment is off.
+    ///
+    /// # Errors
+    /// The port can't be bound, or a broker that stands alone can't use a file.
+    pub fn open(broker: &Config, tls: &TlsStore) -> Result<Option<Self>, EndpointError> {
+        let Some(config) = broker.enrolment.clone() else { return Ok(None) };
+        let files =
+            Files::load(&config, broker.cluster.is_none(), tls).map_err(EndpointError::Files)?;
+        let socket = side_thread::listen(config.listen)
+            .map_err(|error| EndpointError::Bind(config.listen, error))?;
+        let is_tls13_only = broker.tls.as_ref().is_some_and(|tls| tls.tls13_only);
+        Ok(Some(Self { config, is_tls13_only, files, socket }))
+    }
+
+    /// Starts the thread. It and a task of `tasks` end together. Gives the port's address.
+    /// Without `records`, single-use tokens are refused.
+    ///
+    /// # Errors
+    /// The system gives no thread.
+    pub fn start(
+        self,
+        tasks: &mut JoinSet<()>,
+        tls: &Arc<TlsStore>,
+        gate: &Gate,
+        records: Option<Records>,
+    ) -> io::Result<SocketAddr> {
+        let places = Places::new(self.config.limits.connections);
+        let desk = Desk::new(self.config, self.files, Arc::clone(tls), gate.clone(), records);
+        let desk = Mutex::new(desk);
+        let shared = Shared { desk, tls: Arc::clone(tls), is_tls13_only: self.is_tls13_only };
+        let shared = Arc::new(shared);
+        let serve = move |listener| async move {
+            tokio::select! {
+                () = accept(listener, &shared, places) => {}
+                () = watch(&shared.desk) => {}
+            }
+        };
+        let address = side_thread::start(tasks, "enrolment", self.socket, serve)?;
+        tracing::info!(%address, "enrolment is served");
+        Ok(address)
+    }
+}
+
+/// What the connections share.
+struct Shared {
+    desk: Mutex<Desk>,
+    tls: Arc<TlsStore>,
+    is_tls13_only: bool,
+}
+
+async fn watch(desk: &Mutex<Desk>) {
+    loop {
+        tokio::time::sleep(WATCH_INTERVAL).await;
+        lock(desk).reload();
+    }
+}
+
+/// The places of connections. A crowd waits its turn, and a client that stalls loses its place.
+struct Places {
+    free: Arc<Semaphore>,
+    /// Since when, on the steady clock. Oldest first.
+    taken: VecDeque<(Duration, AbortHandle)>,
+}
+
+impl Places {
+    fn new(count: u32) -> Self {
+        Self { free: Arc::new(Semaphore::new(count as usize)), taken: VecDeque::new() }
+    }
+
+    async fn take(&mut self, clock: &dyn TlsClock) -> Option<OwnedSemaphorePermit> {
+        self.taken.retain(|(_, task)| !task.is_finished());
+        let mut place = std::pin::pin!(Arc::clone(&self.free).acquire_owned());
+        if let Some((since, oldest)) = self.taken.front()
+            && self.free.available_permits() == 0
+        {
+            tokio::select! {
+                biased;
+                place = &mut place => return place.ok(),
+                () = clock.until(*since + CROWDED_TIMEOUT) => oldest.abort(),
+            }
+        }
+        place.await.ok()
+    }
+}
+
+async fn accept(listener: TcpListener, shared: &Arc<Shared>, mut places: Places) {
+    loop {
+        let socket = match listener.accept().await {
+            Ok((socket, _)) => socket,
+            Err(error) => {
+                tracing::warn!(%error, "the port of enrolment can't accept");
+                tokio::time::sleep(ACCEPT_PAUSE).await;
+                continue;
+            }
+        };
+        let clock = Arc::clone(shared.tls.clock());
+        let (place, shared) = (places.take(&*clock).await, Arc::clone(shared));
+        let since = clock.steady();
+        let task = tokio::spawn(async move {
+            let _place = place;
+            let ended = tokio::select! {
+                ended = connection(socket, shared) => ended,
+                () = clock.until(since + CONNECTION_TIMEOUT) => Ok(()),
+            };
+            if let Err(error) = ended {
+                tracing::debug!(%error, "a connection to the port of enrolment ended");
+            }
+        });
+        places.taken.push_back((since, task.abort_handle()));
+    }
+}
+
+async fn connection(socket: TcpStream, shared: Arc<Shared>) -> io::Result<()> {
+    socket.set_nodelay(true)?;
+    let address = socket.peer_addr()?.ip().to_canonical();
+    let config = server_config(&shared.tls, shared.is_tls13_only);
+    let config = config.ok_or_else(|| io::Error::other("there is no server certificate"))?;
+    let stream = TlsAcceptor::from(config).accept(socket).await?;
+    let chain = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
+    let peer = Arc::new(Peer { address, chain });
+    let service = service_fn(move |request| {
+        let (shared, peer) = (Arc::clone(&shared), Arc::clone(&peer));
+        async move { Ok::<_, Infallible>(answer(&shared.desk, &peer, request).await) }
+    });
+    // Small clients compare the names of headers exactly.
+    let served = http1::Builder::new()
+        .keep_alive(false)
+        .title_case_headers(true)
+        .header_read_timeout(None)
+        .max_buf_size(HEAD_BYTES_MAX)
+        .serve_connection(TokioIo::new(stream), service);
+    served.await.map_err(io::Error::other)
+}

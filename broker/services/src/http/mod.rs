@@ -1,0 +1,51 @@
+//! The bounded HTTP server behind the admin API, the console, metrics and enrolment.
+
+mod permits;
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use hyper::server::conn::http1;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::service::TowerToHyperService;
+use tokio::io::{AsyncRead, AsyncWrite};
+
+pub use permits::{RequestPermit, RequestPermits};
+
+/// Longest TLS handshake.
+pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Longest wait for the request headers of an unauthenticated client.
+pub const OPEN_HEAD_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Pause after the system had no file descriptor left.
+pub const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// Why a connection ended.
+pub type ConnectionError = Box<dyn std::error::Error + Send + Sync>;
+
+/// Serves HTTP/1.1 requests on one connection until it closes.
+pub async fn requests(
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    router: axum::Router,
+    head_timeout: Duration,
+) -> Result<(), ConnectionError> {
+    let service = TowerToHyperService::new(router);
+    http1::Builder::new()
+        .timer(TokioTimer::new())
+        .header_read_timeout(head_timeout)
+        .serve_connection(TokioIo::new(stream), service)
+        .await?;
+    Ok(())
+}
+
+/// The counters of the listeners that accept publishes over HTTP.
+#[derive(Debug, Default)]
+pub struct PublishCounters {
+    /// Requests, by response status.
+    pub requests: Mutex<BTreeMap<StatusCode, u64>>,
+    /// Messages, by result.
+    pub messages: Mutex<BTreeMap<&'static str, u64>>,
+}

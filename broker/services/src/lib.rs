@@ -1,0 +1,11 @@
+//! Services that both the workers and the admin API use: logins, audit, enrolment and HTTP serving.
+
+pub mod audit;
+pub mod enrolment;
+pub mod http;
+pub mod login;
+pub mod network;
+pub mod pacing;
+pub mod rate_limit;
+pub mod side_thread;
+pub mod totals;

@@ -1,0 +1,118 @@
+//! Checks a connected outside user again and again.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_core::types::Millis;
+use broker_logins::{Finding, Key, Lease, Query, Reply, Rights, User};
+use broker_policy::outside::LoginEnd;
+use broker_policy::realm::name_of;
+use tokio::time::{sleep_until, timeout};
+
+use super::remote::Remote;
+use super::source::Source;
+use super::topics::TopicChecks;
+use super::unix_time;
+use broker_tls::OutsideCertificate;
+
+/// What a login rests on.
+pub(super) enum Evidence {
+    /// A source's answer, cached under `login`. `again` holds a credential only if the source needs it.
+    Answer { remote: Arc<Remote>, login: Key, again: Query },
+    /// A certificate.
+    Certificate(Box<OutsideCertificate>),
+}
+
+/// An accepted outside user. It lives as long as the connection.
+pub struct Login {
+    source: Arc<Source>,
+    lease: Lease,
+    evidence: Evidence,
+}
+
+impl Login {
+    pub(super) fn new(
+        source: &Arc<Source>,
+        user: User,
+        confirmed_at: u64,
+        evidence: Evidence,
+    ) -> Self {
+        source.enter(&user.stored_name);
+        let lease = Lease::new(&source.config, user, confirmed_at);
+        Self { source: Arc::clone(source), lease, evidence }
+    }
+
+    /// The user name for the session, outside any realm.
+    pub const fn stored_name(&self) -> &Arc<str> {
+        &self.lease.user().stored_name
+    }
+
+    /// Where the rights are that the source gives.
+    pub const fn rights(&self) -> &Rights {
+        &self.lease.user().rights
+    }
+
+    /// The way to ask about topics, if the source decides about this user's.
+    pub fn topic_checks(&self, client_id: &str) -> Option<TopicChecks> {
+        let (Evidence::Answer { remote, again, .. }, Rights::Remote) =
+            (&self.evidence, self.rights())
+        else {
+            return None;
+        };
+        Some(TopicChecks {
+            source: Arc::clone(&self.source),
+            remote: Arc::clone(remote.topics.as_ref()?),
+            client: remote.client(&again.question, name_of(Some(self.stored_name()))?, client_id),
+        })
+    }
+
+    /// Waits until the connection must end, or until `otherwise` says so.
+    pub async fn ended(&mut self, otherwise: impl Future<Output = LoginEnd>) -> LoginEnd {
+        let end = tokio::select! {
+            end = self.lapsed() => end,
+            end = otherwise => end,
+        };
+        self.source.count_disconnect();
+        end
+    }
+
+    async fn lapsed(&mut self) -> LoginEnd {
+        loop {
+            let expiry = self.lease.user().expires_at.map_or(Duration::MAX, Duration::from_secs);
+            // The next check is due within a day, so a longer timer would never fire.
+            let left = expiry.saturating_sub(unix_time()).min(Duration::from_secs(7 * 86_400));
+            if let Err(end) = timeout(left, self.renew()).await.unwrap_or(Err(LoginEnd::Expired)) {
+                return end;
+            }
+        }
+    }
+
+    async fn renew(&mut self) -> Result<(), LoginEnd> {
+        let clock = &self.source.clock;
+        sleep_until(clock.instant_of(Millis(self.lease.due_at())).into()).await;
+        match &mut self.evidence {
+            Evidence::Answer { remote, login, again } => {
+                let reply = remote.ask(again, self.lease.confirmed_at() + 1).await;
+                let asked_at = reply.asked_at;
+                // The client comes back at once, and must not meet the answer that let it in.
+                self.lease
+                    .renew(clock.now().0, reply)
+                    .inspect_err(|_| remote.invalidate(*login, asked_at))
+            }
+            Evidence::Certificate(certificate) => {
+                let finding = match certificate.is_still_trusted() {
+                    true => Finding::User(self.lease.user().clone()),
+                    false => Finding::NotMine,
+                };
+                let now = clock.now().0;
+                self.lease.renew(now, Reply { finding, asked_at: now })
+            }
+        }
+    }
+}
+
+impl Drop for Login {
+    fn drop(&mut self) {
+        self.source.leave(self.stored_name());
+    }
+}

@@ -1,0 +1,200 @@
+//! Logins by sources of identity, and the threads that verify passwords.
+//!
+//! Layer: below the workers and the admin API. IO; `broker_logins` makes the decisions. A worker reads
+//! the cache itself. Requests run on the thread `login`, which exists only if a source needs it.
+
+mod accepted;
+mod hashes;
+mod password;
+mod remote;
+mod source;
+mod start;
+mod topics;
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use broker_config::{SourceKind, TokenFrom};
+use broker_core::cluster_state::Feature;
+use broker_logins::{Chain, Identity, Question, Reply, User};
+use broker_policy::RefusalReason;
+use broker_policy::outside::OutsideUser;
+use broker_process::telemetry::LineLimit;
+use tokio::sync::watch;
+
+use broker_cluster::threads::ListenerId;
+use broker_tls::OutsideCertificate;
+
+use accepted::Evidence;
+pub use accepted::Login;
+pub use password::{PasswordPool, PasswordPoolError, VERIFICATIONS_MAX};
+use source::Source;
+pub use source::SourceReading;
+pub use start::LoginError;
+pub use topics::TopicChecks;
+
+/// The broker's sources of identity, in their order. The default has none.
+#[derive(Default)]
+pub struct Logins {
+    sources: Vec<Arc<Source>>,
+    /// `None`: the broker stands alone, so no older broker reads its sessions.
+    feature_level: Option<watch::Receiver<u16>>,
+}
+
+impl Logins {
+    /// Whether a source checks passwords or tokens for this listener.
+    pub fn serves(&self, listener: ListenerId) -> bool {
+        self.sources.iter().any(|source| source.remote_for(listener).is_some())
+    }
+
+    /// Whether any User Name may be a token, because a service takes tokens of any form there.
+    pub fn takes_any_name_as_token(&self) -> bool {
+        self.configs().any(|source| {
+            matches!(&source.kind, SourceKind::Jwt(jwt) if jwt.trusts_service() && jwt.token_from == TokenFrom::Username)
+        })
+    }
+
+    /// Asks the listener's sources in order. Cancel-safe.
+    ///
+    /// # Errors
+    /// The refusal. It is `UnknownUser` if no source knows the client.
+    pub async fn by_password(
+        &self,
+        listener: ListenerId,
+        question: Question,
+    ) -> Result<Login, RefusalReason> {
+        let mut chain = Chain::default();
+        for source in &self.sources {
+            let Some(remote) = source.remote_for(listener) else { continue };
+            let Some(query) = remote.login_query(&question) else { continue };
+            self.check_level(Feature::OutsideIdentities)?;
+            let password = question.password.as_ref().map(|password| password.as_slice());
+            let Reply { finding, asked_at } =
+                remote.log_in(&query, password.unwrap_or_default()).await;
+            source.count(&finding);
+            if let ControlFlow::Break(user) = chain.step(finding, source.config.continue_on_refusal)
+            {
+                let user = user.ok_or(chain.refusal())?;
+                if OutsideUser::with_acl(&user.stored_name).is_some() {
+                    self.check_level(Feature::LoginAcls)?;
+                }
+                let login = query.key;
+                let again = remote.look_up_query(&question).unwrap_or(query);
+                let evidence = Evidence::Answer { remote: Arc::clone(remote), login, again };
+                return Ok(Login::new(source, user, asked_at, evidence));
+            }
+        }
+        Err(chain.refusal())
+    }
+
+    /// Accepts the holder of a verified certificate.
+    ///
+    /// # Errors
+    /// The name is unusable, or the cluster is not ready for outside users.
+    pub fn by_certificate(
+        &self,
+        certificate: Box<OutsideCertificate>,
+    ) -> Result<Login, RefusalReason> {
+        self.check_level(Feature::OutsideIdentities)?;
+        let source = self.source(certificate.source()).ok_or(RefusalReason::UnknownUser)?;
+        let identity =
+            Identity { expires_at: certificate.expires_at, ..Identity::named(&*certificate.name) };
+        let user = User::new(&source.config, identity, None)
+            .map_err(|_| RefusalReason::UnusableIdentity)?;
+        source.count_accepted();
+        Ok(Login::new(source, user, source.clock.now().0, Evidence::Certificate(certificate)))
+    }
+
+    /// An older broker would end the user's session or ignore its ACL, and the replicas would differ.
+    fn check_level(&self, feature: Feature) -> Result<(), RefusalReason> {
+        static TOO_LOW: LineLimit = LineLimit::new("more logins needed a higher feature level");
+        if self.feature_level.as_ref().is_none_or(|level| feature.is_in(*level.borrow())) {
+            return Ok(());
+        }
+        if TOO_LOW.allows_one() {
+            let level = feature.level();
+            tracing::warn!(
+                ?feature,
+                "a login needs feature level {level}: finish the upgrade of all brokers"
+            );
+        }
+        Err(RefusalReason::SourceUnavailable)
+    }
+
+    /// Finds the stored name of a user without a credential, to explain its rights. A source that needs
+    /// a credential knows only this broker's connected and cached users.
+    ///
+    /// # Errors
+    /// The refusal and its source; `None` if no source knows the user.
+    pub async fn look_up(
+        &self,
+        question: &Question,
+    ) -> Result<Arc<str>, Option<(RefusalReason, &str)>> {
+        let name = &question.username;
+        if let Some(connected) = self.sources.iter().find_map(|source| source.connected(name).pop())
+        {
+            return Ok(connected);
+        }
+        let (mut chain, mut refusal) = (Chain::default(), None);
+        for source in &self.sources {
+            let Some(remote) = &source.remote else { continue };
+            let before = chain.refusal();
+            let step =
+                chain.step(remote.look_up(question).await, source.config.continue_on_refusal);
+            if chain.refusal() != before {
+                refusal = Some((chain.refusal(), source.config.name.as_str()));
+            }
+            if let ControlFlow::Break(user) = step {
+                return user.map(|user| user.stored_name).ok_or(refusal);
+            }
+        }
+        Err(refusal)
+    }
+
+    /// The configuration of each source.
+    pub fn configs(&self) -> impl Iterator<Item = &broker_config::Source> {
+        self.sources.iter().map(|source| &*source.config)
+    }
+
+    /// The stored names of the connected and cached users with this name.
+    pub fn cached(&self, name: &str) -> Vec<Arc<str>> {
+        let connected = self.sources.iter().flat_map(|source| source.connected(name));
+        let cached = self.sources.iter().filter_map(|source| source.remote.as_ref()?.cached(name));
+        let mut names: Vec<_> = connected.chain(cached.map(|user| user.stored_name)).collect();
+        names.sort_unstable();
+        names.dedup();
+        names
+    }
+
+    /// Drops all that the caches hold about this user.
+    pub fn forget(&self, name: &str) {
+        self.sources
+            .iter()
+            .flat_map(|source| &source.remote)
+            .for_each(|remote| remote.forget(name));
+    }
+
+    /// The sources whose latest question has failed, each with the cause.
+    pub fn failing(&self) -> BTreeMap<String, String> {
+        let sources = self.sources.iter();
+        sources
+            .filter_map(|one| Some((one.config.name.clone(), one.remote.as_ref()?.failure()?)))
+            .collect()
+    }
+
+    /// The numbers of each source.
+    pub fn read(&self) -> Vec<(&str, SourceReading)> {
+        self.sources.iter().map(|source| (source.config.name.as_str(), source.read())).collect()
+    }
+
+    fn source(&self, name: &str) -> Option<&Arc<Source>> {
+        self.sources.iter().find(|source| source.config.name == name)
+    }
+}
+
+/// Expiry follows the system's clock, which may be set after the broker has started.
+fn unix_time() -> Duration {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+}

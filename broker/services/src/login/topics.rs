@@ -1,0 +1,90 @@
+//! Asks a source about the topics of one connected client.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_core::engine::TopicAnswer;
+use broker_core::types::Millis;
+use broker_logins::{Finding, Question, Reply};
+use broker_policy::outside::LoginEnd;
+use broker_policy::{Action, RefusalReason};
+use tokio::time::{sleep, sleep_until, timeout};
+
+use super::remote::Remote;
+use super::source::Source;
+
+/// How many of the source's time-outs a client waits for one answer.
+const TIMEOUTS_MAX: u32 = 3;
+/// Failures in a row, each while the source answers about [`PROBE`], that count as a refusal.
+const LONE_FAILURES_MAX: u32 = 3;
+/// The topic that tests a source. Any answer will do, and grants nothing.
+const PROBE: &str = "dunlin/probe";
+/// The time between a failure and the next attempt.
+const PAUSE: Duration = Duration::from_secs(1);
+/// The time between two questions about a will, where answers are not kept.
+const UNCACHED: Duration = Duration::from_secs(60);
+
+/// The way to the answers about one client.
+pub struct TopicChecks {
+    pub(super) source: Arc<Source>,
+    pub(super) remote: Arc<Remote>,
+    pub(super) client: Question,
+}
+
+impl TopicChecks {
+    /// Asks the cache, and then the source until it answers.
+    ///
+    /// # Errors
+    /// The connection must end. A refusal in place of an answer would lose a message.
+    pub async fn decide(&self, action: Action, topic: Box<str>) -> Result<TopicAnswer, LoginEnd> {
+        let config = &self.source.config;
+        let reply = timeout(config.timeout * TIMEOUTS_MAX, self.insist(action, &topic)).await;
+        let Reply { finding, asked_at } = reply.map_err(|_| LoginEnd::Unconfirmed)?;
+        let (is_allowed, kept) = match finding {
+            Finding::Refused(RefusalReason::CredentialExpired) => return Err(LoginEnd::Expired),
+            Finding::User(_) => (true, config.cache),
+            _ => (false, config.refusal_cache),
+        };
+        let until = Millis(asked_at).plus(u64::try_from(kept.as_millis()).unwrap_or_default());
+        Ok(TopicAnswer { topic, is_allowed, until })
+    }
+
+    /// Asks until there is an answer. After each failure, a question about another topic shows whether
+    /// the source works. A topic that keeps failing while it does is refused, or it would block its
+    /// client for good. Those answers also keep the circuit breaker closed.
+    async fn insist(&self, action: Action, topic: &str) -> Reply {
+        let [query, probe] =
+            [topic, PROBE].map(|topic| self.remote.access_query(&self.client, action, topic));
+        let mut failures = 0;
+        loop {
+            let reply = self.remote.ask(&query, 0).await;
+            if reply.finding != Finding::Unavailable {
+                return reply;
+            }
+            let probed = self.remote.ask(&probe, self.source.clock.now().0).await;
+            failures = if probed.finding == Finding::Unavailable { 0 } else { failures + 1 };
+            if failures == LONE_FAILURES_MAX {
+                return Reply {
+                    finding: Finding::Refused(RefusalReason::DeniedBySource),
+                    ..probed
+                };
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    /// Asks about the topic of a will whenever its answer ends, until the connection must end.
+    pub async fn will_refused(&self, mut answer: TopicAnswer) -> LoginEnd {
+        while answer.is_allowed {
+            match self.source.config.cache.is_zero() {
+                true => sleep(UNCACHED).await,
+                false => sleep_until(self.source.clock.instant_of(answer.until).into()).await,
+            }
+            answer = match self.decide(Action::Publish, answer.topic).await {
+                Ok(answer) => answer,
+                Err(end) => return end,
+            };
+        }
+        LoginEnd::Changed
+    }
+}

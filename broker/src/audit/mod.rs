@@ -1,9 +1,0 @@
-//! The broker's part of the audit: it counts refusals, and adds entries to the trail.
-//!
-//! The trail itself is replicated state ([`broker_records::audit`]). `tally` is pure.
-
-mod tally;
-mod task;
-
-pub(crate) use tally::{Attempt, Refused};
-pub(crate) use task::{acted, erase, log_unnumbered, looked, refused, run};
