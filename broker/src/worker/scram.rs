@@ -10,6 +10,7 @@ use broker_core::types::ConnectionId;
 use broker_policy::ScramCredential;
 use broker_policy::realm::{name_of, user_in};
 use broker_policy::scram::{ClientFirst, ScramChallenge, ScramError};
+use data_encoding::HEXLOWER;
 use ring::rand::SecureRandom as _;
 
 use super::refused::QUOTA_USED;
@@ -157,5 +158,5 @@ fn finish(exchange: Exchange, data: &[u8]) -> Result<(Arc<str>, String), Refusal
 fn nonce() -> Result<String, Refusal> {
     let mut bytes = [0; NONCE_BYTES];
     ring::rand::SystemRandom::new().fill(&mut bytes).map_err(|_| Refusal::NoRandomness)?;
-    Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
+    Ok(HEXLOWER.encode(&bytes))
 }

@@ -2,6 +2,7 @@
 
 use broker_certificates::hosts::all_names;
 use broker_certificates::name::first_common_name;
+use data_encoding::HEXLOWER;
 use jiff::Timestamp;
 use rcgen::{CertificateParams, KeyPair, PublicKeyData, SerialNumber};
 use ring::rand::SecureRandom as _;
@@ -65,8 +66,9 @@ impl CertificateFacts {
             names,
             not_before: timestamp(parsed.validity().not_before.timestamp())?,
             not_after: timestamp(parsed.validity().not_after.timestamp())?,
-            serial_number: hex(parsed.raw_serial()),
-            fingerprint: hex(ring::digest::digest(&ring::digest::SHA256, &der).as_ref()),
+            serial_number: HEXLOWER.encode(parsed.raw_serial()),
+            fingerprint: HEXLOWER
+                .encode(ring::digest::digest(&ring::digest::SHA256, &der).as_ref()),
         })
     }
 
@@ -128,14 +130,6 @@ pub(crate) fn parse<'a>(der: &'a CertificateDer<'static>) -> Result<X509Certific
 
 fn timestamp(seconds: i64) -> Result<Timestamp, String> {
     Timestamp::from_second(seconds).map_err(|_| "its validity is out of bounds".to_owned())
-}
-
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    use std::fmt::Write as _;
-    bytes.iter().fold(String::with_capacity(bytes.len() * 2), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
 }
 
 /// A random serial number of 127 bits: positive, and new even where a key is signed again.

@@ -6,13 +6,14 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use broker_certificates::name::{first_common_name, printable};
 use broker_certificates::pem::without_marks;
+use data_encoding::HEXLOWER;
 use jiff::Timestamp;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
 use x509_parser::asn1_rs::{Any, FromDer as _, Header, Tag};
 use x509_parser::time::ASN1Time;
 
-use crate::certificate::{hex, parse};
+use crate::certificate::parse;
 
 /// Characters of a name that messages show.
 const NAME_LENGTH_MAX: usize = 80;
@@ -53,7 +54,7 @@ fn dates(der: &CertificateDer<'static>) -> Option<CertificateDates> {
     let not_after = Timestamp::from_second(parsed.validity().not_after.timestamp());
     Some(CertificateDates {
         name: name.chars().filter(|c| !c.is_control()).take(NAME_LENGTH_MAX).collect(),
-        identity: hex(ring::digest::digest(&ring::digest::SHA256, &identity).as_ref()),
+        identity: HEXLOWER.encode(ring::digest::digest(&ring::digest::SHA256, &identity).as_ref()),
         is_authority: parsed.is_ca(),
         not_before: Timestamp::from_second(parsed.validity().not_before.timestamp()).ok()?,
         not_after: not_after.unwrap_or(Timestamp::MAX),

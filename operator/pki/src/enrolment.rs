@@ -13,6 +13,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use data_encoding::HEXLOWER;
 use jiff::Timestamp;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
@@ -284,7 +285,7 @@ impl EnrolmentCa {
 
 fn make(cluster_name: &str, now: Timestamp) -> Result<KeyPairPem, PkiError> {
     // Revocation goes by the issuer's name, so each new CA gets another one.
-    let mark = certificate::hex(&certificate::random_serial_number()?.to_bytes()[..4]);
+    let mark = HEXLOWER.encode(&certificate::random_serial_number()?.to_bytes()[..4]);
     sign(&format!("{cluster_name} enrolment CA {mark}"), &KeyPair::generate().map_err(failed)?, now)
 }
 

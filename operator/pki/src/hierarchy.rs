@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use data_encoding::HEXLOWER;
 use jiff::Timestamp;
 use rcgen::{KeyPair, PublicKeyData as _};
 use rustls_pki_types::CertificateDer;
@@ -10,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 use crate::authority::generate;
-use crate::certificate::{CertificateFacts, first_certificate, hex, parse};
+use crate::certificate::{CertificateFacts, first_certificate, parse};
 use crate::der;
 use crate::ensure::IssueReason;
 use crate::error::PkiError;
@@ -104,7 +105,7 @@ pub(crate) fn id(role: &str, pem: &str) -> String {
 }
 
 pub(crate) fn short_digest(content: &[u8], bytes: usize) -> String {
-    hex(&ring::digest::digest(&ring::digest::SHA256, content).as_ref()[..bytes])
+    HEXLOWER.encode(&ring::digest::digest(&ring::digest::SHA256, content).as_ref()[..bytes])
 }
 
 /// When the certificate ends; the earliest time for one that can't be read.

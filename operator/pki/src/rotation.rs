@@ -13,10 +13,11 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
+use data_encoding::HEXLOWER;
 use jiff::Timestamp;
 
 use crate::authority::Authority;
-use crate::certificate::{CertificateFacts, hex, is_signed_by};
+use crate::certificate::{CertificateFacts, is_signed_by};
 use crate::error::PkiError;
 use crate::hierarchy::{Counters, Hierarchy};
 use crate::purpose::Purpose;
@@ -143,7 +144,7 @@ pub struct Progress<T = Authority> {
 /// The digest that a broker reports of a file with trust anchors.
 #[must_use]
 pub fn trust_digest(pem: &str) -> String {
-    hex(ring::digest::digest(&ring::digest::SHA256, pem.as_bytes()).as_ref())
+    HEXLOWER.encode(ring::digest::digest(&ring::digest::SHA256, pem.as_bytes()).as_ref())
 }
 
 /// Takes the next step of a rotation if the facts allow it, and otherwise says what it waits for.

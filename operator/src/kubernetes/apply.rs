@@ -5,6 +5,7 @@
 //! object any more (somebody changed it); otherwise nothing is sent, so a restarted operator
 //! writes nothing.
 
+use data_encoding::HEXLOWER;
 use kube::ResourceExt;
 use kube::api::{DeleteParams, Patch, PatchParams, Preconditions};
 use operator_api::kinds::Namespaced;
@@ -167,7 +168,7 @@ pub(crate) async fn write_status<K: Namespaced>(
 
 pub(super) fn digest(body: &Value) -> String {
     let digest = ring::digest::digest(&ring::digest::SHA256, body.to_string().as_bytes());
-    digest.as_ref().iter().take(16).map(|byte| format!("{byte:02x}")).collect()
+    HEXLOWER.encode(&digest.as_ref()[..16])
 }
 
 /// Makes sure that the object with this uid controls a live one, before anything in it is believed:

@@ -1,6 +1,7 @@
 //! The record of a single-use enrolment token that has been used. Pure.
 
 use broker_policy::records::Kind;
+use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 
 use crate::id::digest;
@@ -22,9 +23,8 @@ pub struct SpentToken {
 impl SpentToken {
     /// A use of the token with this SHA-256, for a name and a public key, at the Unix second `now`.
     pub fn new(token: &[u8; 32], name: &str, public_key: &[u8], now: i64) -> Self {
-        let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect();
         let request: [u8; 16] = digest(&[name.as_bytes(), &[0], public_key].concat());
-        Self { token: hex(token), request: hex(&request), at: now }
+        Self { token: HEXLOWER.encode(token), request: HEXLOWER.encode(&request), at: now }
     }
 
     /// Whether this use only repeats the `first` one, so that it is allowed.

@@ -1,5 +1,6 @@
 //! The `Certificate`s of a cluster: its intermediate CA, and chains by server name. Pure.
 
+use data_encoding::HEXLOWER;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use operator_api::cluster::ServerCertificate;
@@ -40,7 +41,7 @@ pub fn given_authority_secret(cluster: &MqttCluster) -> Option<String> {
 #[must_use]
 pub fn server_secret(cluster: &str, spec: &ServerCertificate) -> String {
     let digest = Sha256::digest(dns_names(spec).join(" "));
-    let digest: String = digest.iter().take(4).map(|byte| format!("{byte:02x}")).collect();
+    let digest = HEXLOWER.encode(&digest[..4]);
     format!("{cluster}-server-{digest}")
 }
 

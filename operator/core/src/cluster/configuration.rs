@@ -8,6 +8,7 @@ use broker_config::{
     Config, DurabilityRule, ListenerLimits, ORDINAL_PLACEHOLDER, RawAdmin, RawCluster, RawConfig,
     RawDiscovery, RawDnsPeers, RawKubernetesPeers, RawListener, RawPeers, RawTls,
 };
+use data_encoding::HEXLOWER;
 use operator_api::cluster as api;
 use operator_api::latest;
 use sha2::{Digest, Sha256};
@@ -110,7 +111,7 @@ pub fn render(cluster: &ValidatedCluster, placement: &Placement) -> Result<Confi
     super::enrolment::configure(&mut raw, cluster, placement);
     Config::try_from(raw.clone()).map_err(refused)?;
     let text = raw.render();
-    let digest = Sha256::digest(text.as_bytes()).iter().map(|b| format!("{b:02x}")).collect();
+    let digest = HEXLOWER.encode(&Sha256::digest(text.as_bytes()));
     Ok(Configuration { text, digest })
 }
 

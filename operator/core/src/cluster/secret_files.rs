@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use data_encoding::HEXLOWER;
 use operator_api::SecretKeyRef;
 use operator_api::latest::MqttCluster;
 use sha2::{Digest, Sha256};
@@ -81,7 +82,7 @@ impl Entry {
     /// sends a new server's password to the old server.
     fn file(&self) -> String {
         let digest = Sha256::digest(format!("{}/{}", self.secret, self.key));
-        let digest: String = digest.iter().take(8).map(|byte| format!("{byte:02x}")).collect();
+        let digest = HEXLOWER.encode(&digest[..8]);
         let name = format!("{:.100}.{:.100}.{digest}", self.secret, self.key);
         let name = name.replace(|c: char| !c.is_ascii_alphanumeric() && c != '.', "-");
         format!("{}{name}", self.prefix)

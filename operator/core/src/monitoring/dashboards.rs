@@ -1,5 +1,6 @@
 //! Grafana dashboards as JSON. Variables choose the cluster, so one set serves all. Pure.
 
+use data_encoding::HEXLOWER;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
@@ -53,7 +54,7 @@ impl Dashboard {
         if let Some(namespace) = namespace {
             // A uid has at most 40 characters, a namespace up to 63.
             uid.push('-');
-            uid.extend(Sha256::digest(namespace).iter().take(8).map(|byte| format!("{byte:02x}")));
+            HEXLOWER.encode_append(&Sha256::digest(namespace)[..8], &mut uid);
             title = format!("{title} ({namespace})");
         }
         let source = json!({"name": "datasource", "type": "datasource", "query": "prometheus"});

@@ -1,6 +1,7 @@
 //! Names of objects for the names in Mosquitto's files.
 
 use broker_policy::Digest;
+use data_encoding::HEXLOWER;
 
 /// Longest result. A name may have 63 characters, and the parts of an MqttAcl add four.
 const NAME_MAX: usize = 59;
@@ -24,7 +25,6 @@ pub(super) fn object_name(text: &str) -> String {
     }
     name.truncate(NAME_MAX - DIGITS - 2);
     let digest = Digest::of(text.as_bytes());
-    let digits: String =
-        digest.as_bytes()[..DIGITS / 2].iter().map(|byte| format!("{byte:02x}")).collect();
+    let digits = HEXLOWER.encode(&digest.as_bytes()[..DIGITS / 2]);
     format!("{}-x{digits}", name.trim_end_matches('-')).trim_start_matches('-').to_owned()
 }

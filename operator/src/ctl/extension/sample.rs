@@ -9,6 +9,7 @@ use broker_config::ExtensionSpec;
 use broker_extension::{Event, Field, Hook, Number};
 use broker_sql::is_topic;
 use clap::value_parser;
+use data_encoding::HEXLOWER_PERMISSIVE;
 use mqtt_protocol::topic::{matches, validate_filter};
 
 use crate::ctl::messages::read_file;
@@ -101,11 +102,8 @@ pub(super) fn pair(text: &str) -> Result<(String, String), &'static str> {
 }
 
 fn hex(text: &str) -> Result<Arc<[u8]>, &'static str> {
-    let digits = text.chars().filter(|c| !c.is_whitespace()).map(|c| c.to_digit(16));
-    match digits.collect::<Option<Vec<_>>>().as_deref().map(<[u32]>::as_chunks::<2>) {
-        Some((bytes, [])) => Ok(bytes.iter().map(|[high, low]| (high * 16 + low) as u8).collect()),
-        _ => Err("write two hexadecimal digits for each byte"),
-    }
+    let bytes = HEXLOWER_PERMISSIVE.decode(text.replace(char::is_whitespace, "").as_bytes());
+    bytes.map(Arc::from).map_err(|_| "write two hexadecimal digits for each byte")
 }
 
 /// An event that can be made again for each run.

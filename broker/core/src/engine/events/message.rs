@@ -1,5 +1,6 @@
 //! Events about messages that are dropped, have expired or fail a schema.
 
+use data_encoding::HEXLOWER;
 use serde_json::{Value, json};
 
 use super::client::snake_case;
@@ -212,7 +213,7 @@ fn fields(publish: &Publish<'_>, reason: &str) -> Value {
     if publish.payload.len() <= PAYLOAD_BYTES_MAX {
         match str::from_utf8(publish.payload) {
             Ok(text) => fields["payload"] = text.into(),
-            Err(_) => fields["payload_hex"] = hex(publish.payload).into(),
+            Err(_) => fields["payload_hex"] = HEXLOWER.encode(publish.payload).into(),
         }
     }
     fields
@@ -227,9 +228,4 @@ fn properties(properties: &PublishProperties<'_>) -> Value {
         "Message-Expiry-Interval": properties.message_expiry_seconds,
         "Payload-Format-Indicator": properties.payload_is_utf8.map(u8::from),
     }))
-}
-
-fn hex(bytes: &[u8]) -> String {
-    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-    digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
 }

@@ -2,6 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use data_encoding::HEXLOWER;
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use jiff::Timestamp;
 use sha2::{Digest as _, Sha256};
@@ -25,11 +26,16 @@ pub(super) fn aws_path(key: &AwsKey<'_>, host: &str, now: Timestamp) -> String {
         "X-Amz-Algorithm={AWS_ALGORITHM}&X-Amz-Credential={}&X-Amz-Date={time}&X-Amz-SignedHeaders=host",
         escape(&format!("{}/{scope}", key.id)),
     );
-    let request = format!("GET\n/mqtt\n{query}\nhost:{host}\n\nhost\n{}", hex(&Sha256::digest("")));
-    let text = format!("{AWS_ALGORITHM}\n{time}\n{scope}\n{}", hex(&Sha256::digest(request)));
+    let request = format!(
+        "GET\n/mqtt\n{query}\nhost:{host}\n\nhost\n{}",
+        HEXLOWER.encode(&Sha256::digest(""))
+    );
+    let text =
+        format!("{AWS_ALGORITHM}\n{time}\n{scope}\n{}", HEXLOWER.encode(&Sha256::digest(request)));
     let secret = format!("AWS4{}", key.secret).into_bytes();
     let signing_key = scope.split('/').fold(secret, |key, part| mac(&key, part));
-    let path = format!("/mqtt?{query}&X-Amz-Signature={}", hex(&mac(&signing_key, &text)));
+    let path =
+        format!("/mqtt?{query}&X-Amz-Signature={}", HEXLOWER.encode(&mac(&signing_key, &text)));
     // This service wants the token outside the signature.
     match key.session_token {
         Some(token) => format!("{path}&X-Amz-Security-Token={}", escape(token)),
@@ -56,10 +62,6 @@ pub(super) fn azure_token(
 fn mac(key: &[u8], text: &str) -> Vec<u8> {
     let mac = Hmac::<Sha256>::new_from_slice(key).expect("HMAC takes a key of any length");
     mac.chain_update(text).finalize().into_bytes().to_vec()
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[cfg(test)]

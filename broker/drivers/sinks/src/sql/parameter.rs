@@ -7,6 +7,7 @@ use std::fmt::{self, Write as _};
 
 use broker_sql::Value;
 use bytes::{BufMut as _, BytesMut};
+use data_encoding::HEXLOWER;
 use jiff::Timestamp;
 use tokio_postgres::types::{Format, IsNull, Kind, ToSql, Type, to_sql_checked};
 
@@ -73,7 +74,7 @@ fn write_text(value: &Value, ty: &Type, out: &mut BytesMut) -> fmt::Result {
         // The array's text form needs the hexadecimal one.
         (_, &Type::BYTEA, _) => {
             out.put_slice(b"\\x");
-            value.to_bytes().iter().try_for_each(|byte| write!(out, "{byte:02x}"))
+            HEXLOWER.encode_write(&value.to_bytes(), out)
         }
         (Value::Int(number), ..) => write!(out, "{number}"),
         (Value::Bool(flag), &Type::INT2 | &Type::INT4 | &Type::INT8, _) => {

@@ -1,5 +1,6 @@
 //! Hashes with a hexadecimal digest: the salted ones of EMQX, and Django's `bcrypt_sha256$`. Pure.
 
+use data_encoding::HEXLOWER;
 use sha2::{Digest, Sha256, Sha512};
 use subtle::ConstantTimeEq as _;
 
@@ -26,6 +27,5 @@ pub(super) fn verify_bcrypt(password: &[u8], text: &str) -> bool {
 }
 
 fn hex<D: Digest>(data: &[u8]) -> String {
-    let nibbles = D::digest(data).into_iter().flat_map(|byte| [byte >> 4, byte & 15]);
-    nibbles.filter_map(|nibble| char::from_digit(nibble.into(), 16)).collect()
+    HEXLOWER.encode(&D::digest(data))
 }

@@ -4,6 +4,7 @@ use std::io::{Read, Write};
 
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use base64::{Engine, alphabet};
+use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE, HEXUPPER};
 use flate2::bufread::{DeflateDecoder, DeflateEncoder, MultiGzDecoder, ZlibDecoder, ZlibEncoder};
 use flate2::{Compression, GzBuilder};
 use lz4_flex::frame::{BlockSize, FrameDecoder, FrameEncoder, FrameInfo};
@@ -98,38 +99,31 @@ pub(super) const TABLE: &[Function] = &[
     function("lz4_uncompress", 1..=1, lz4_uncompress).costs(Cost { bytes: 0, steps: 2 }),
 ];
 
-fn hex(bytes: &[u8]) -> String {
-    let nibbles = bytes.iter().flat_map(|byte| [byte >> 4, byte & 0xf]);
-    nibbles.filter_map(|nibble| char::from_digit(nibble.into(), 16)).collect()
-}
-
 fn upper_hex(call: &Call, prefix: &str) -> Result<Value> {
-    Ok([prefix, &hex(call.bytes(0)?).to_ascii_uppercase()].concat().into())
+    Ok([prefix, &HEXUPPER.encode(call.bytes(0)?)].concat().into())
 }
 
 pub(crate) fn from_hex(text: &str) -> Option<Value> {
-    let nibble = |digit: &u8| char::from(*digit).to_digit(16);
-    let byte = |pair: &[u8]| Some((nibble(pair.first()?)? * 16 + nibble(pair.get(1)?)?) as u8);
-    text.as_bytes().chunks(2).map(byte).collect::<Option<Vec<_>>>().map(Value::from)
+    HEXLOWER_PERMISSIVE.decode(text.as_bytes()).ok().map(Value::from)
 }
 
 /// The digest by one of [`HASHES`].
 fn hash(algorithm: &str, data: &[u8]) -> Value {
     Value::from(match algorithm {
-        "md5" => hex(&md5::Md5::digest(data)),
-        "sha" | "sha1" => hex(&sha1::Sha1::digest(data)),
-        "sha224" => hex(&sha2::Sha224::digest(data)),
-        "sha256" => hex(&Sha256::digest(data)),
-        "sha384" => hex(&sha2::Sha384::digest(data)),
-        "sha512" => hex(&sha2::Sha512::digest(data)),
-        "sha512_224" => hex(&sha2::Sha512_224::digest(data)),
-        "sha512_256" => hex(&sha2::Sha512_256::digest(data)),
-        "sha3_224" => hex(&sha3::Sha3_224::digest(data)),
-        "sha3_256" => hex(&sha3::Sha3_256::digest(data)),
-        "sha3_384" => hex(&sha3::Sha3_384::digest(data)),
-        "sha3_512" => hex(&sha3::Sha3_512::digest(data)),
-        "blake2b" => hex(&blake2::Blake2b512::digest(data)),
-        _ => hex(&blake2::Blake2s256::digest(data)),
+        "md5" => HEXLOWER.encode(&md5::Md5::digest(data)),
+        "sha" | "sha1" => HEXLOWER.encode(&sha1::Sha1::digest(data)),
+        "sha224" => HEXLOWER.encode(&sha2::Sha224::digest(data)),
+        "sha256" => HEXLOWER.encode(&Sha256::digest(data)),
+        "sha384" => HEXLOWER.encode(&sha2::Sha384::digest(data)),
+        "sha512" => HEXLOWER.encode(&sha2::Sha512::digest(data)),
+        "sha512_224" => HEXLOWER.encode(&sha2::Sha512_224::digest(data)),
+        "sha512_256" => HEXLOWER.encode(&sha2::Sha512_256::digest(data)),
+        "sha3_224" => HEXLOWER.encode(&sha3::Sha3_224::digest(data)),
+        "sha3_256" => HEXLOWER.encode(&sha3::Sha3_256::digest(data)),
+        "sha3_384" => HEXLOWER.encode(&sha3::Sha3_384::digest(data)),
+        "sha3_512" => HEXLOWER.encode(&sha3::Sha3_512::digest(data)),
+        "blake2b" => HEXLOWER.encode(&blake2::Blake2b512::digest(data)),
+        _ => HEXLOWER.encode(&blake2::Blake2s256::digest(data)),
     })
 }
 
