@@ -1,5 +1,6 @@
 //! What Protobuf and Avro share: bytes that may lie, numbers, and the way to a field.
 
+use broker_sql::wire::WireError;
 use broker_sql::{EvalError, Meter, Value};
 
 use crate::format::Misfit;
@@ -62,38 +63,13 @@ pub(crate) fn or_json(payload: &[u8], format: &str, misfit: Misfit) -> Misfit {
     }
 }
 
-/// The bytes that are not read yet.
-#[derive(Clone, Copy)]
-pub(crate) struct Input<'a>(pub(crate) &'a [u8]);
-
-impl<'a> Input<'a> {
-    /// An unsigned number with seven bits in each byte.
-    #[inline]
-    pub(crate) fn varint(&mut self) -> Result<u64, Misfit> {
-        let mut number = 0;
-        for (index, &byte) in self.0.iter().enumerate() {
-            if index == 9 && byte > 1 {
-                return Err(fault("has a number beyond 64 bits"));
-            }
-            number |= u64::from(byte & 0x7F) << (7 * index);
-            if byte < 0x80 {
-                self.0 = &self.0[index + 1..];
-                return Ok(number);
-            }
-        }
-        Err(fault("is cut short"))
-    }
-
-    #[inline]
-    pub(crate) fn take(&mut self, length: u64) -> Result<&'a [u8], Misfit> {
-        let taken = usize::try_from(length).ok().and_then(|length| self.0.split_off(..length));
-        taken.ok_or_else(|| fault("is cut short"))
-    }
-
-    pub(crate) fn array<const N: usize>(&mut self) -> Result<[u8; N], Misfit> {
-        let (first, rest) = self.0.split_first_chunk().ok_or_else(|| fault("is cut short"))?;
-        self.0 = rest;
-        Ok(*first)
+impl From<WireError> for Misfit {
+    #[cold]
+    fn from(error: WireError) -> Self {
+        fault(match error {
+            WireError::Truncated => "is cut short",
+            WireError::Overflow => "has a number beyond 64 bits",
+        })
     }
 }
 

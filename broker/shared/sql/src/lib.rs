@@ -27,6 +27,7 @@ pub mod sparkplug;
 mod template;
 mod transform;
 mod value;
+pub mod wire;
 
 pub use codecs::{Codecs, Coding};
 pub use error::{EvalError, SyntaxError};

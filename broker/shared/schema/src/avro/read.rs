@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use apache_avro::Uuid;
+use broker_sql::wire::Input;
 use broker_sql::{Map, Meter, Value};
 
 use super::table::{Field, ROOT, Shape, Table};
 use crate::binary::{
-    Input, deeper, fault, from_float, from_single, in_element, in_field, out_of_range, utf8,
+    deeper, fault, from_float, from_single, in_element, in_field, out_of_range, utf8,
 };
 use crate::format::Misfit;
 
@@ -39,12 +40,13 @@ struct Reader<'a, const KEEPS: bool> {
 impl<'a, const KEEPS: bool> Reader<'a, KEEPS> {
     #[inline]
     fn long(&mut self) -> Result<i64, Misfit> {
-        self.input.varint().map(|zigzag| (zigzag >> 1) as i64 ^ -((zigzag & 1) as i64))
+        let zigzag = self.input.varint()?;
+        Ok((zigzag >> 1) as i64 ^ -((zigzag & 1) as i64))
     }
 
     fn bytes(&mut self) -> Result<&'a [u8], Misfit> {
         let length = u64::try_from(self.long()?).map_err(|_| fault("has a negative length"))?;
-        self.input.take(length)
+        Ok(self.input.take(length)?)
     }
 
     fn choice<'c, T>(&mut self, choices: &'c [T], what: &str) -> Result<&'c T, Misfit> {
@@ -89,7 +91,8 @@ impl<'a, const KEEPS: bool> Reader<'a, KEEPS> {
             Shape::Double => from_float(f64::from_le_bytes(self.input.array()?)),
             Shape::Bytes => self.bytes().and_then(|bytes| self.text(bytes))?,
             Shape::Fixed(size) => {
-                self.input.take(*size as u64).and_then(|bytes| self.text(bytes))?
+                let bytes = self.input.take(*size as u64)?;
+                self.text(bytes)?
             }
             Shape::Text { is_uuid } => {
                 let text = utf8(self.bytes()?, self.meter)?;

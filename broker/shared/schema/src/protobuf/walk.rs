@@ -1,10 +1,11 @@
 //! Checks the bytes of a message without building it.
 
 use broker_sql::Meter;
+use broker_sql::wire::Input;
 
 use super::Protobuf;
 use super::table::{Field, Message, Shape, Table};
-use crate::binary::{Input, deeper, fault, in_element, in_field, out_of_range, utf8};
+use crate::binary::{deeper, fault, in_element, in_field, out_of_range, utf8};
 use crate::format::Misfit;
 
 // The wire types.
@@ -53,12 +54,6 @@ fn key(input: &mut Input, group: Option<u32>) -> Result<Option<(u32, u8)>, Misfi
         (0, _) | (_, GROUP_END | 6 | 7) => Err(fault("has bytes that are no field")),
         key => Ok(Some(key)),
     }
-}
-
-#[inline]
-fn delimited<'a>(input: &mut Input<'a>) -> Result<&'a [u8], Misfit> {
-    let length = input.varint()?;
-    input.take(length)
 }
 
 const fn wire_type(shape: Shape) -> u8 {
@@ -141,15 +136,15 @@ impl Walk<'_> {
         let (messages, expected) = (&self.table.messages, wire_type(field.shape));
         if wire != expected {
             if wire == DELIMITED && field.is_repeated && expected != GROUP_START {
-                return self.packed(field.shape, Input(delimited(input)?));
+                return self.packed(field.shape, Input(input.delimited()?));
             }
             return Err(fault(format!("has the wire type {wire}, and must have {expected}")));
         }
         match field.shape {
-            Shape::Text => utf8(delimited(input)?, self.meter).map(drop),
-            Shape::Bytes => delimited(input).map(drop),
+            Shape::Text => utf8(input.delimited()?, self.meter).map(drop),
+            Shape::Bytes => input.delimited().map(drop).map_err(Misfit::from),
             Shape::Message(of) => {
-                self.message(&messages[of], &mut Input(delimited(input)?), None, depth)
+                self.message(&messages[of], &mut Input(input.delimited()?), None, depth)
             }
             Shape::Group(of) => self.message(&messages[of], input, Some(field.number), depth),
             shape => self.number(shape, input),
@@ -170,8 +165,8 @@ impl Walk<'_> {
     #[inline]
     fn number(&self, shape: Shape, input: &mut Input) -> Result<(), Misfit> {
         let number = match shape {
-            Shape::Fixed32 => return input.take(4).map(drop),
-            Shape::Fixed64 => return input.take(8).map(drop),
+            Shape::Fixed32 => return input.take(4).map(drop).map_err(Misfit::from),
+            Shape::Fixed64 => return input.take(8).map(drop).map_err(Misfit::from),
             _ => input.varint()?,
         };
         let has_32_bits = u32::try_from(number).is_ok();
@@ -203,10 +198,10 @@ impl Walk<'_> {
         self.load.steps += 10;
         self.load.bytes += 2 * VALUE_BYTES;
         match wire {
-            VARINT => input.varint().map(drop),
-            FIXED_64 => input.take(8).map(drop),
-            FIXED_32 => input.take(4).map(drop),
-            DELIMITED => delimited(input).map(drop),
+            VARINT => input.varint().map(drop).map_err(Misfit::from),
+            FIXED_64 => input.take(8).map(drop).map_err(Misfit::from),
+            FIXED_32 => input.take(4).map(drop).map_err(Misfit::from),
+            DELIMITED => input.delimited().map(drop).map_err(Misfit::from),
             _ => {
                 let depth = deeper(depth)?;
                 while let Some(inner) = key(input, Some(number))? {

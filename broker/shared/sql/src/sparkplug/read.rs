@@ -6,6 +6,7 @@ use super::layout::Type::{self, Bool, Bytes, Double, Float, Many, Nested, Text, 
 use super::layout::{Field, PAYLOAD, Schema};
 use crate::error::Result;
 use crate::limits::DEPTH_MAX;
+use crate::wire::Input;
 use crate::{EvalError, Map, Meter, Value};
 
 /// The value of a field, or one element of a repeated field.
@@ -30,9 +31,9 @@ pub enum Item<'a> {
 /// The fields of a message that are not read yet. Reading them allocates nothing.
 #[derive(Clone, Copy)]
 pub struct Fields<'a> {
-    rest: &'a [u8],
+    rest: Input<'a, false>,
     /// The rest of a packed field.
-    packed: Option<(Field, &'a [u8])>,
+    packed: Option<(Field, Input<'a, false>)>,
     schema: &'static Schema,
     depth: usize,
 }
@@ -47,33 +48,33 @@ impl<'a> Fields<'a> {
 
     /// The fields of a payload.
     pub const fn of(payload: &'a [u8]) -> Self {
-        Self { rest: payload, packed: None, schema: &PAYLOAD, depth: 0 }
+        Self { rest: Input(payload), packed: None, schema: &PAYLOAD, depth: 0 }
     }
 
     /// Whether all fields are read.
     pub const fn is_empty(&self) -> bool {
-        self.rest.is_empty() && self.packed.is_none()
+        self.rest.0.is_empty() && self.packed.is_none()
     }
 
     /// The next field with its name. `None` if the bytes are none, or are nested too deeply.
     pub fn read(&mut self) -> Option<(&'static str, Item<'a>)> {
         if let Some((field, mut packed)) = self.packed.take() {
             let item = item(&mut packed, field.1, self.depth)?;
-            self.packed = (!packed.is_empty()).then_some((field, packed));
+            self.packed = (!packed.0.is_empty()).then_some((field, packed));
             return Some((field.0, item));
         }
-        let tag = varint(&mut self.rest)?;
+        let tag = self.rest.varint().ok()?;
         let (number, wire) = (tag >> 3, tag & 7);
         match self.schema.field(number) {
             Some((name, of)) if wire == of.wire() => {
                 Some((name, item(&mut self.rest, of, self.depth)?))
             }
             Some(field @ (_, Many(_))) if wire == Bytes.wire() => {
-                match delimited(&mut self.rest)? {
+                match self.rest.delimited().ok()? {
                     // It has no element to give.
                     [] => Some(("", Item::Unknown(number))),
                     packed => {
-                        self.packed = Some((field, packed));
+                        self.packed = Some((field, Input(packed)));
                         self.read()
                     }
                 }
@@ -128,30 +129,20 @@ pub fn decode(payload: &[u8], meter: &Meter) -> Result<Value> {
     Fields::of(payload).value(meter)
 }
 
-fn item<'a>(rest: &mut &'a [u8], of: Type, depth: usize) -> Option<Item<'a>> {
+fn item<'a>(rest: &mut Input<'a, false>, of: Type, depth: usize) -> Option<Item<'a>> {
     Some(match of {
-        U32 => Item::Number((varint(rest)? as u32).into()),
-        U64 => Item::Number(varint(rest)?),
-        Bool => Item::Flag(varint(rest)? != 0),
-        Float => Item::Float(f32::from_le_bytes(rest.split_off(..4)?.try_into().ok()?).into()),
-        Double => Item::Float(f64::from_le_bytes(rest.split_off(..8)?.try_into().ok()?)),
-        Text => Item::Text(delimited(rest)?),
-        Bytes => Item::Bytes(delimited(rest)?),
+        U32 => Item::Number((rest.varint().ok()? as u32).into()),
+        U64 => Item::Number(rest.varint().ok()?),
+        Bool => Item::Flag(rest.varint().ok()? != 0),
+        Float => Item::Float(f32::from_le_bytes(rest.array().ok()?).into()),
+        Double => Item::Float(f64::from_le_bytes(rest.array().ok()?)),
+        Text => Item::Text(rest.delimited().ok()?),
+        Bytes => Item::Bytes(rest.delimited().ok()?),
         Nested(_) if depth >= DEPTH_MAX => return None,
         Nested(schema) => {
-            Item::Message(Fields { rest: delimited(rest)?, packed: None, schema, depth: depth + 1 })
+            let rest = Input(rest.delimited().ok()?);
+            Item::Message(Fields { rest, packed: None, schema, depth: depth + 1 })
         }
         Many(element) => return item(rest, *element, depth),
     })
-}
-
-fn varint(rest: &mut &[u8]) -> Option<u64> {
-    let last = rest.iter().take(10).position(|&byte| byte < 0x80)?;
-    let bytes = rest.split_off(..=last)?;
-    Some(bytes.iter().rev().fold(0, |number, byte| (number << 7) | u64::from(byte & 0x7f)))
-}
-
-fn delimited<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
-    let length = usize::try_from(varint(rest)?).ok()?;
-    rest.split_off(..length)
 }
