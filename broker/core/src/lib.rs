@@ -28,6 +28,7 @@ pub mod survey;
 pub mod suspicion;
 pub mod tap;
 pub mod timeline;
+pub mod token_bucket;
 pub mod way;
 
 pub use mqtt_protocol::{codec, topic, types};

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use super::BoundListener;
 use super::acceptor::{Accepted, Acceptor};
-use super::rate::TokenBucket;
 use broker_config::Bind;
+use broker_core::token_bucket::TokenBucket;
 
 use crate::shutdown::is_reload_due;
 use broker_cluster::threads::{
@@ -15,6 +15,8 @@ use broker_cluster::threads::{
     WorkerHandle,
 };
 use broker_process::vital;
+
+const NANOS_PER_SECOND: u64 = 1_000_000_000;
 
 /// Wait after an accept that failed: out of descriptors, mostly.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -82,13 +84,17 @@ async fn accept_all(
         is_behind_proxy: listener.listener.proxy_protocol,
         counters: &listener.counters,
     };
-    let per_second = limits.connections_per_second;
-    let mut rate = (per_second > 0).then(|| TokenBucket::new(per_second, Instant::now()));
+    let cost = NANOS_PER_SECOND.checked_div(limits.connections_per_second.into());
+    let (mut bucket, started) = (TokenBucket::default(), Instant::now());
     loop {
-        if let Some(Err(wait)) = rate.as_mut().map(|rate| rate.take(Instant::now())) {
-            listener.counters.accept_paused();
-            tokio::time::sleep(wait).await;
-            continue;
+        if let Some(cost) = cost {
+            let now = started.elapsed().as_nanos() as u64;
+            if let wait @ 1.. = bucket.wait(now, cost, NANOS_PER_SECOND) {
+                listener.counters.accept_paused();
+                tokio::time::sleep(Duration::from_nanos(wait)).await;
+                continue;
+            }
+            bucket.charge(now, cost);
         }
         match socket.accept().await {
             Ok(client) => {

@@ -7,9 +7,7 @@ mod accept;
 mod acceptor;
 mod bound;
 mod in_memory;
-mod rate;
 
 pub use accept::run;
 pub use bound::{BindError, BoundListener};
 pub use in_memory::{Clients, Entrance};
-pub use rate::TokenBucket;

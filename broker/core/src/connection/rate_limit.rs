@@ -5,6 +5,7 @@
 
 use broker_policy::Quotas;
 
+use crate::token_bucket::TokenBucket;
 use crate::types::Millis;
 
 /// What a client may send at once after a rest: the quota of this many microseconds.
@@ -23,25 +24,25 @@ pub struct RateLimit {
     bytes: Option<Meter>,
 }
 
-/// A generic cell rate algorithm: each unit takes up time, and time goes by.
+/// One quota. Its bucket counts in microseconds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Meter {
     per_second: u64,
-    /// Microseconds up to which the quota is used.
-    used_until: u64,
+    bucket: TokenBucket,
 }
 
 impl Meter {
     const fn new(per_second: u64) -> Self {
-        Self { per_second, used_until: 0 }
+        Self { per_second, bucket: TokenBucket { full_at: 0 } }
     }
 
     /// Uses some of the quota, and says when there is some again.
     fn charge(&mut self, now: u64, units: u64) -> u64 {
         let cost = units.saturating_mul(MICROS_PER_SECOND) / self.per_second.max(1);
         let most = now.saturating_add(BURST_MICROS + PACKET_SECONDS_MAX * MICROS_PER_SECOND);
-        self.used_until = self.used_until.max(now).saturating_add(cost).min(most);
-        self.used_until.saturating_sub(BURST_MICROS)
+        self.bucket.charge(now, cost);
+        self.bucket.full_at = self.bucket.full_at.min(most);
+        self.bucket.full_at.saturating_sub(BURST_MICROS)
     }
 }
 
@@ -86,7 +87,7 @@ impl RateLimit {
     }
 
     fn used_until(&self) -> u64 {
-        self.publishes.iter().chain(&self.bytes).map(|meter| meter.used_until).max().unwrap_or(0)
+        self.publishes.iter().chain(&self.bytes).map(|it| it.bucket.full_at).max().unwrap_or(0)
     }
 
     /// Counts a PUBLISH of this size. Gives the time from which the next one may be read.
