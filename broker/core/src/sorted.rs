@@ -4,26 +4,25 @@
 //! small number that stands for a key elsewhere. A clone costs one pointer for each chunk.
 
 use std::cmp::Ordering;
+use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// The most items of a chunk.
-const CHUNK: usize = 256;
-
 /// Distinct items in order. Each `order` compares an item with the one that is sought.
+/// A chunk has up to `CHUNK` items.
 #[derive(Debug, Clone)]
-pub(crate) struct Sorted<T> {
-    /// None is empty.
-    chunks: Vec<Arc<Vec<T>>>,
+pub(crate) struct Sorted<T, const CHUNK: usize = 256> {
+    /// No chunk is empty. They are ring buffers, so that removing the first item moves no others.
+    chunks: Vec<Arc<VecDeque<T>>>,
     len: usize,
 }
 
-impl<T> Default for Sorted<T> {
+impl<T, const CHUNK: usize> Default for Sorted<T, CHUNK> {
     fn default() -> Self {
         Self { chunks: Vec::new(), len: 0 }
     }
 }
 
-impl<T: Clone> Sorted<T> {
+impl<T: Clone, const CHUNK: usize> Sorted<T, CHUNK> {
     pub(crate) const fn len(&self) -> usize {
         self.len
     }
@@ -33,11 +32,11 @@ impl<T: Clone> Sorted<T> {
     }
 
     pub(crate) fn first(&self) -> Option<&T> {
-        self.chunks.first()?.first()
+        self.chunks.first()?.front()
     }
 
     pub(crate) fn last(&self) -> Option<&T> {
-        self.chunks.last()?.last()
+        self.chunks.last()?.back()
     }
 
     /// The item at a position.
@@ -72,12 +71,20 @@ impl<T: Clone> Sorted<T> {
         }
         chunk.insert(at, item);
         self.len += 1;
-        if chunk.len() == CHUNK {
-            let halves: Vec<_> =
-                chunk.chunks(CHUNK / 2).map(|half| Arc::new(half.to_vec())).collect();
-            self.chunks.splice(number..=number, halves);
+        if chunk.len() >= CHUNK {
+            let halves = [chunk.drain(..CHUNK / 2).collect(), chunk.drain(..).collect()];
+            self.chunks.splice(number..=number, halves.map(Arc::new));
         }
         None
+    }
+
+    /// Appends an item that sorts after all others.
+    pub(crate) fn push(&mut self, item: T) {
+        self.len += 1;
+        match self.chunks.last_mut() {
+            Some(last) if last.len() < CHUNK => Arc::make_mut(last).push_back(item),
+            _ => self.chunks.push(Arc::new([item].into())),
+        }
     }
 
     pub(crate) fn remove(&mut self, order: impl Fn(&T) -> Ordering) -> Option<T> {
@@ -91,7 +98,7 @@ impl<T: Clone> Sorted<T> {
         } else if chunk.len() < chunk.capacity() / 4 {
             chunk.shrink_to_fit();
         }
-        Some(item)
+        item
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &T> + Clone {
@@ -99,23 +106,26 @@ impl<T: Clone> Sorted<T> {
     }
 
     pub(crate) fn append_to(&self, into: &mut Vec<T>) {
-        self.chunks.iter().for_each(|chunk| into.extend_from_slice(chunk));
+        for (front, back) in self.chunks.iter().map(|chunk| chunk.as_slices()) {
+            into.extend_from_slice(front);
+            into.extend_from_slice(back);
+        }
     }
 
     /// The items behind those that are passed, which must be the first ones.
     pub(crate) fn behind(
         &self,
         is_passed: &dyn Fn(&T) -> bool,
-    ) -> impl Iterator<Item = &T> + use<'_, T> {
+    ) -> impl Iterator<Item = &T> + use<'_, T, CHUNK> {
         let (number, at) = self.seek(is_passed);
         let mut chunks = self.chunks[number..].iter();
-        let first = chunks.next().map_or(&[][..], |chunk| &chunk[at..]);
-        first.iter().chain(chunks.flat_map(|chunk| chunk.iter()))
+        let first = chunks.next().map(|chunk| chunk.range(at..)).unwrap_or_default();
+        first.chain(chunks.flat_map(|chunk| chunk.iter()))
     }
 
     /// The chunk and the position of the first item that is not passed, or the end of the last chunk.
     fn seek(&self, is_passed: impl Fn(&T) -> bool) -> (usize, usize) {
-        let is_all_passed = |chunk: &Arc<Vec<T>>| chunk.last().is_some_and(&is_passed);
+        let is_all_passed = |chunk: &Arc<VecDeque<T>>| chunk.back().is_some_and(&is_passed);
         match self.chunks.split_last() {
             None => (0, 0),
             // Times and the sessions of a snapshot come in order.
@@ -152,7 +162,7 @@ impl<T: Clone + serde::Serialize> serde::Serialize for Sorted<T> {
 impl<'de, T: Clone + serde::Deserialize<'de>> serde::Deserialize<'de> for Sorted<T> {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let items = Vec::<T>::deserialize(deserializer)?;
-        let chunks = items.chunks(CHUNK / 2).map(|chunk| Arc::new(chunk.to_vec())).collect();
+        let chunks = items.chunks(CHUNK / 2).map(|chunk| Arc::new(chunk.to_vec().into())).collect();
         Ok(Self { chunks, len: items.len() })
     }
 }
@@ -165,7 +175,12 @@ mod tests {
 
     #[test]
     fn it_behaves_as_a_map_and_a_clone_stays_as_it_was() {
-        let (mut sorted, mut map, mut clones) = (Sorted::default(), BTreeMap::new(), Vec::new());
+        let (mut sorted, mut map, mut clones) =
+            (Sorted::<_>::default(), BTreeMap::new(), Vec::new());
+        for key in (0..2_003).step_by(2) {
+            sorted.push((key, 0));
+            map.insert(key, 0);
+        }
         for step in 0..12_000_usize {
             let key = step * 7_919 % 2_003;
             if step % 3 == 0 || step > 9_000 {
@@ -181,7 +196,7 @@ mod tests {
         }
         assert!(sorted.chunks.is_empty());
         for (clone, list, key) in clones {
-            assert!(clone.iter().eq(&list) && clone.chunks.iter().all(|it| it.len() < CHUNK));
+            assert!(clone.iter().eq(&list) && clone.chunks.iter().all(|it| it.len() <= 256));
             assert!(clone.behind(&|it| it.0 <= key).eq(list.iter().filter(|it| it.0 > key)));
             assert_eq!((clone.len(), clone.nth(key)), (list.len(), list.get(key)));
         }

@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use broker_policy::Policy;
 
-use super::retained_store::{ChunksBuilder, Item};
+use super::retained_store::Item;
 use super::{Feature, StateSnapshot};
 use crate::durable_sessions::{PlainSession, SessionsSnapshot};
 use crate::router::Message;
+use crate::sorted::Sorted;
 use crate::stored::MessageLost;
 
 /// The part of the state that every MQTT broker has.
@@ -25,13 +26,13 @@ impl StateSnapshot {
     /// ends the sessions. The cluster chooses its secret and raises the feature level.
     #[must_use]
     pub fn from_plain(policy: Policy, state: &PlainState) -> Self {
-        let mut chunks = ChunksBuilder::default();
+        let mut retained = Sorted::default();
         for (topic, message) in &state.retained {
-            chunks.push(Item { topic: Arc::clone(topic), message: Arc::clone(message) });
+            retained.push(Item { topic: Arc::clone(topic), message: Arc::clone(message) });
         }
         Self {
             records: policy.into(),
-            chunks: chunks.finish(),
+            retained,
             sessions: SessionsSnapshot::from_plain(&state.sessions),
             secret: None,
             feature_level: Feature::StreamedSnapshots.level(),
@@ -43,7 +44,7 @@ impl StateSnapshot {
     /// # Errors
     /// A queued message can't be read.
     pub fn to_plain(&self) -> Result<PlainState, MessageLost> {
-        let items = self.chunks.values().flat_map(|chunk| chunk.iter().cloned());
+        let items = self.retained.iter().cloned();
         let retained = items.map(|item| (item.topic, item.message)).collect();
         Ok(PlainState { retained, sessions: self.sessions.to_plain()? })
     }

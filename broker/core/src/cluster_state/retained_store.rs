@@ -4,8 +4,8 @@
 //! Messages lie in chunks that are copied only when they change while a snapshot holds them, so
 //! a snapshot costs a pass over the chunks, not over the messages.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::{Bound, ControlFlow};
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use super::command::{Outcome, RetainedLimits};
@@ -13,11 +13,12 @@ use super::retained_journal::Journal;
 use crate::retained::{
     RetainedChange, RetainedMessage, RetainedNote, RetainedSearch, RetainedSource,
 };
+use crate::sorted::Sorted;
 use crate::topic;
 use crate::types::Millis;
 
-/// Messages of a chunk from which it is split in two.
-const CHUNK_MESSAGES_MAX: usize = 256;
+/// Most messages that [`RetainedStore::portion`] returns.
+const PAGE_MESSAGES_MAX: usize = 256;
 
 /// A topic with its message.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,48 +30,6 @@ pub(super) struct Item {
 impl Item {
     fn bytes(&self) -> u64 {
         (self.topic.len() + self.message.bytes()) as u64
-    }
-}
-
-/// Sorted by topic, never empty.
-pub(super) type Chunk = Vec<Item>;
-
-/// Chunks by their lowest possible topic: one holds the topics from its key up to the next key.
-/// The first chunk's key is the empty string.
-pub(super) type Chunks = BTreeMap<Arc<str>, Arc<Chunk>>;
-
-/// Builds chunks from items in the order of their topics.
-#[derive(Default)]
-pub(super) struct ChunksBuilder {
-    chunks: Chunks,
-    last: Chunk,
-}
-
-impl ChunksBuilder {
-    /// False when the item does not come after those before it.
-    pub(super) fn push(&mut self, item: Item) -> bool {
-        if self.last.last().is_some_and(|last| last.topic >= item.topic) {
-            return false;
-        }
-        // Half full, so that the next insertion does not split at once.
-        if self.last.len() == CHUNK_MESSAGES_MAX / 2 {
-            self.end_chunk();
-            self.last = Vec::with_capacity(CHUNK_MESSAGES_MAX / 2);
-        }
-        self.last.push(item);
-        true
-    }
-
-    pub(super) fn finish(mut self) -> Chunks {
-        if !self.last.is_empty() {
-            self.end_chunk();
-        }
-        self.chunks
-    }
-
-    fn end_chunk(&mut self) {
-        let key = if self.chunks.is_empty() { "".into() } else { Arc::clone(&self.last[0].topic) };
-        self.chunks.insert(key, Arc::new(std::mem::take(&mut self.last)));
     }
 }
 
@@ -102,7 +61,7 @@ pub enum RetainedRefusal {
 
 #[derive(Debug, Default)]
 pub(super) struct Content {
-    chunks: Chunks,
+    by_topic: Sorted<Item>,
     totals: RetainedTotals,
     /// Messages that expire, by when.
     expiring: BTreeSet<(Millis, Arc<str>)>,
@@ -134,7 +93,7 @@ impl RetainedStore {
     #[must_use]
     pub fn portion(&self, filter: Option<&str>, after: Option<&str>) -> Vec<Arc<RetainedMessage>> {
         let (content, prefix) = (self.read(), filter.map_or("", literal_prefix));
-        let items = content.items(prefix, after).take(CHUNK_MESSAGES_MAX);
+        let items = content.items(prefix, after).take(PAGE_MESSAGES_MAX);
         items.map(|item| Arc::clone(&item.message)).collect()
     }
 
@@ -152,17 +111,17 @@ impl RetainedStore {
     }
 
     /// The messages as of now, for a snapshot.
-    pub(super) fn chunks(&self) -> Chunks {
-        self.read().chunks.clone()
+    pub(super) fn snapshot(&self) -> Sorted<Item> {
+        self.read().by_topic.clone()
     }
 
     /// Builds what [`Self::swap`] needs, in a pass over all messages.
-    pub(super) fn prepare(chunks: Chunks) -> Content {
+    pub(super) fn prepare(by_topic: Sorted<Item>) -> Content {
         let mut content = Content::default();
-        for item in chunks.values().flat_map(|chunk| chunk.iter()) {
+        for item in by_topic.iter() {
             content.account(item);
         }
-        content.chunks = chunks;
+        content.by_topic = by_topic;
         content
     }
 
@@ -271,13 +230,9 @@ impl Content {
         prefix: &'a str,
         after: Option<&'a str>,
     ) -> impl Iterator<Item = &'a Item> {
-        let first = after.unwrap_or("").max(prefix);
-        let start = chunk_of(&self.chunks, first).map_or("", |(key, _)| &**key);
-        let chunks = self.chunks.range::<str, _>((Bound::Included(start), Bound::Unbounded));
         let is_before =
-            move |item: &Item| *item.topic < *first || after.is_some_and(|it| *item.topic <= *it);
-        let rest = chunks.flat_map(move |(_, chunk)| &chunk[chunk.partition_point(is_before)..]);
-        rest.take_while(move |item| item.topic.starts_with(prefix))
+            |item: &Item| *item.topic < *prefix || after.is_some_and(|it| *item.topic <= *it);
+        self.by_topic.behind(&is_before).take_while(move |item| item.topic.starts_with(prefix))
     }
 
     fn account(&mut self, item: &Item) {
@@ -300,54 +255,21 @@ impl Content {
     }
 
     fn item(&self, topic: &str) -> Option<&Item> {
-        let (_, chunk) = chunk_of(&self.chunks, topic)?;
-        let position = chunk.binary_search_by(|item| (*item.topic).cmp(topic)).ok()?;
-        Some(&chunk[position])
+        self.by_topic.get(|item| (*item.topic).cmp(topic))
     }
 
     fn set(&mut self, item: Item) {
-        let entered = item.clone();
-        let key = match chunk_of(&self.chunks, &item.topic) {
-            Some((key, _)) => Arc::clone(key),
-            None => Arc::from(""),
-        };
-        let chunk = Arc::make_mut(self.chunks.entry(key).or_default());
-        let replaced = match chunk.binary_search_by(|other| other.topic.cmp(&item.topic)) {
-            Ok(position) => Some(std::mem::replace(&mut chunk[position], item)),
-            Err(position) => {
-                chunk.insert(position, item);
-                None
-            }
-        };
-        if chunk.len() > CHUNK_MESSAGES_MAX {
-            let upper = chunk.split_off(chunk.len() / 2);
-            let upper_key = Arc::clone(&upper[0].topic);
-            self.chunks.insert(upper_key, Arc::new(upper));
-        }
-        if let Some(replaced) = replaced {
+        if let Some(replaced) = self.by_topic.insert(item.clone(), |it| it.topic.cmp(&item.topic)) {
             self.discount(&replaced);
         }
-        self.account(&entered);
+        self.account(&item);
     }
 
     /// `false` if there was none.
     fn remove(&mut self, topic: &str) -> bool {
-        let Some((key, chunk)) = chunk_of(&self.chunks, topic) else { return false };
-        let found = chunk.binary_search_by(|item| (*item.topic).cmp(topic));
-        let (Ok(position), key) = (found, Arc::clone(key)) else { return false };
-        let Some(chunk) = self.chunks.get_mut(&key) else { return false };
-        let removed = Arc::make_mut(chunk).remove(position);
-        // The first chunk stays, so that there always is one at or below every topic.
-        if chunk.is_empty() && !key.is_empty() {
-            self.chunks.remove(&key);
-        }
-        self.discount(&removed);
-        true
+        let removed = self.by_topic.remove(|item| (*item.topic).cmp(topic));
+        removed.inspect(|item| self.discount(item)).is_some()
     }
-}
-
-fn chunk_of<'a>(chunks: &'a Chunks, topic: &str) -> Option<(&'a Arc<str>, &'a Arc<Chunk>)> {
-    chunks.range::<str, _>((Bound::Unbounded, Bound::Included(topic))).next_back()
 }
 
 impl RetainedSource for RetainedStore {

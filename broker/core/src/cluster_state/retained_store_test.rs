@@ -92,7 +92,7 @@ fn thousands_of_topics_are_found_one_by_one_and_as_a_whole() {
     apply(&mut state, RetainedLimits::default(), &commands);
     assert_eq!(state.retained().totals(), RetainedTotals::default());
     assert_eq!(found(&state, "#", None), [""; 0]);
-    assert!(state.retained().chunks().len() <= 1);
+    assert!(state.retained().snapshot().is_empty());
 }
 
 #[test]

@@ -24,10 +24,11 @@ use serde::de::DeserializeOwned;
 use super::apply::ClusterState;
 use super::feature_level::{FEATURE_LEVEL_FIRST, FEATURE_LEVEL_MAX, Feature};
 use super::records::RecordsState;
-use super::retained_store::{Chunks, ChunksBuilder, Content, Item, RetainedStore};
+use super::retained_store::{Content, Item, RetainedStore};
 use super::secret::{CLUSTER_SECRET_BYTES, ClusterSecret};
 use crate::durable_sessions::{Garbage, PreparedSessions, SessionStore, SessionsSnapshot};
 use crate::retained::RetainedMessage;
+use crate::sorted::Sorted;
 use crate::stored::{Block, FileRange, RangeReader, Sink, Source};
 use crate::streams::AwaitRepair;
 
@@ -44,7 +45,7 @@ const FIRST_LEVEL_VERSION: u8 = 3;
 #[derive(Debug, Clone)]
 pub struct StateSnapshot {
     pub(super) records: RecordsState,
-    pub(super) chunks: Chunks,
+    pub(super) retained: Sorted<Item>,
     pub(super) sessions: SessionsSnapshot,
     pub(super) secret: Option<ClusterSecret>,
     pub(super) feature_level: u16,
@@ -100,7 +101,7 @@ impl ClusterState {
     pub fn snapshot(&self) -> StateSnapshot {
         StateSnapshot {
             records: self.records.clone(),
-            chunks: self.retained().chunks(),
+            retained: self.retained().snapshot(),
             sessions: self.sessions().snapshot(),
             secret: self.secret().get().copied(),
             feature_level: self.feature_level(),
@@ -134,8 +135,8 @@ impl StateSnapshot {
     /// The long first half of [`ClusterState::install`], for any thread. `store` is that state's.
     #[must_use]
     pub fn prepare(self, store: &SessionStore) -> PreparedState {
-        let Self { records, chunks, sessions, secret, feature_level } = self;
-        let (retained, sessions) = (RetainedStore::prepare(chunks), store.prepare(sessions));
+        let Self { records, retained, sessions, secret, feature_level } = self;
+        let (retained, sessions) = (RetainedStore::prepare(retained), store.prepare(sessions));
         PreparedState { records, retained, sessions, secret, feature_level }
     }
 
@@ -192,9 +193,9 @@ impl StateSnapshot {
         if Feature::OwnedRecords.is_in(self.feature_level) {
             put_json(sink, &self.records.section())?;
         }
-        let messages: u64 = self.chunks.values().map(|chunk| chunk.len() as u64).sum();
+        let messages = self.retained.len() as u64;
         sink.put(&messages.to_le_bytes())?;
-        for item in self.chunks.values().flat_map(|chunk| chunk.iter()) {
+        for item in self.retained.iter() {
             sink.put_part(&(&*item.topic, &*item.message))?;
         }
         match is_first_level {
@@ -249,7 +250,7 @@ impl StateSnapshot {
             _ => read_secret(&mut reader)?,
         };
         let records = read_records(&mut reader, feature_level)?;
-        let chunks = read_retained(&mut reader)?;
+        let retained = read_retained(&mut reader)?;
         let (sessions, left) = match version {
             4.. => {
                 let sessions = SessionsSnapshot::read(&mut reader, &mut source, feature_level);
@@ -265,7 +266,7 @@ impl StateSnapshot {
         };
         let sessions = sessions.ok_or_else(|| damaged("session"))?;
         match left {
-            0 => Ok(Self { records, chunks, sessions, secret, feature_level }),
+            0 => Ok(Self { records, retained, sessions, secret, feature_level }),
             _ => Err(damaged("bytes behind the last session")),
         }
     }
@@ -307,17 +308,18 @@ fn read_secret(reader: &mut RangeReader<'_>) -> Result<Option<ClusterSecret>, Sn
     }
 }
 
-fn read_retained(reader: &mut RangeReader<'_>) -> Result<Chunks, SnapshotError> {
+fn read_retained(reader: &mut RangeReader<'_>) -> Result<Sorted<Item>, SnapshotError> {
     let damaged = |what| SnapshotError::Damaged { what };
     let messages = reader.take(8).ok_or_else(|| damaged("message count"))?.get_u64_le();
-    let mut builder = ChunksBuilder::default();
+    let mut retained = Sorted::<Item>::default();
     for _ in 0..messages {
         let (topic, message): (Box<str>, RetainedMessage) =
             reader.take_part().ok_or_else(|| damaged("message"))?;
         let item = Item { topic: Arc::from(topic), message: Arc::new(message) };
-        if !builder.push(item) {
+        if retained.last().is_some_and(|last| last.topic >= item.topic) {
             return Err(damaged("order of the topics"));
         }
+        retained.push(item);
     }
-    Ok(builder.finish())
+    Ok(retained)
 }

@@ -5,7 +5,6 @@
 //! of the clients' sessions, but count against its own limits only. See ADR 14.
 
 pub(crate) mod envelope;
-mod items;
 mod operation;
 pub(crate) mod queue;
 mod read;
@@ -158,7 +157,7 @@ impl FeedStore {
         self.state().get_mut(name).map(|feed| FeedLag {
             messages: feed.items.len() as u64,
             bytes: feed.bytes,
-            oldest: feed.items.oldest().map(|number| Millis(number / NUMBERS_PER_MILLI)),
+            oldest: feed.oldest().map(|number| Millis(number / NUMBERS_PER_MILLI)),
             dropped: feed.head.dropped,
         })
     }

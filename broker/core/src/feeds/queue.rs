@@ -8,8 +8,8 @@ use std::task::Waker;
 
 use serde::{Deserialize, Serialize};
 
-use super::items::{Item, Items};
 use crate::feed::{FeedPlace, FeedSpec, WhenFull};
+use crate::sorted::Sorted;
 use crate::stored::StoredMessage;
 use crate::types::NodeId;
 
@@ -19,7 +19,7 @@ pub(crate) const COMMON_LANE: u64 = 0;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Feed {
     pub(crate) head: Head,
-    pub(crate) items: Items,
+    pub(crate) items: Sorted<Item, 512>,
     pub(crate) bytes: u64,
     /// Only a feed without filters has one.
     pub(crate) place: Option<FeedPlace>,
@@ -49,7 +49,26 @@ pub(crate) struct Member {
     pub(crate) waker: Option<Waker>,
 }
 
+/// A queued message.
+#[derive(Debug, Clone)]
+pub(crate) struct Item {
+    pub(crate) number: u64,
+    /// The attachment of the member that it is assigned to, or the common lane.
+    pub(crate) lane: u64,
+    pub(crate) message: StoredMessage,
+}
+
 impl Feed {
+    /// The lowest number in the queue.
+    pub(crate) fn oldest(&self) -> Option<u64> {
+        self.items.first().map(|item| item.number)
+    }
+
+    /// The messages with a number above `number`, in order. Numbers start at 1.
+    pub(crate) fn after(&self, number: u64) -> impl Iterator<Item = &Item> {
+        self.items.behind(&|item| item.number <= number)
+    }
+
     /// Takes a new declaration. Lower limits take effect with the next message.
     pub(crate) fn redeclare(&mut self, spec: FeedSpec) {
         self.place.take_if(|_| !spec.filters.is_empty());
@@ -92,7 +111,7 @@ impl Feed {
 
     fn is_full(&self, bytes: u64) -> bool {
         let FeedSpec { messages_max, bytes_max, .. } = self.head.spec;
-        self.items.len() > 0
+        !self.items.is_empty()
             && (self.items.len() as u64 >= messages_max || self.bytes + bytes > bytes_max)
     }
 
@@ -108,7 +127,7 @@ impl Feed {
             return false;
         }
         while self.is_full(bytes)
-            && let Some(oldest) = self.items.oldest()
+            && let Some(oldest) = self.oldest()
         {
             self.remove(oldest);
             self.head.dropped += 1;
@@ -123,7 +142,7 @@ impl Feed {
     }
 
     pub(crate) fn remove(&mut self, number: u64) {
-        if let Some(item) = self.items.remove(number) {
+        if let Some(item) = self.items.remove(|item| item.number.cmp(&number)) {
             self.bytes -= item.message.bytes() as u64;
         }
     }

@@ -126,10 +126,10 @@ impl FeedStore {
                 return false;
             }
             (cursor.after, cursor.moves) = (0, feed.head.moves);
-            let oldest = feed.items.oldest().unwrap_or(u64::MAX);
+            let oldest = feed.oldest().unwrap_or(u64::MAX);
             cursor.read.retain(|_, last| *last >= oldest);
         }
-        let mut unseen = feed.items.after(cursor.after);
+        let mut unseen = feed.after(cursor.after);
         for item in unseen.by_ref().take(SCAN_MAX) {
             let number = item.number;
             cursor.after = number;
@@ -156,7 +156,7 @@ impl FeedStore {
     ) -> Result<Vec<Queued>, MessageLost> {
         let mut chosen = Chosen::new(count_max, PEEK_BYTES);
         if let Some(feed) = self.state().get_mut(name) {
-            for item in feed.items.after(after).take(count_max) {
+            for item in feed.after(after).take(count_max) {
                 if !chosen.push(item.number, &item.message) {
                     break;
                 }

@@ -18,13 +18,13 @@ pub(super) fn write(state: &FeedsState, sink: &mut Sink<'_>) -> io::Result<()> {
         sink.put_part(&(&feed.head, feed.items.len() as u64))?;
         if sink.has_links() {
             let mut last = 0;
-            sink.put_list(feed.items.after(0), |sink, item| {
+            sink.put_list(feed.after(0), |sink, item| {
                 let step = item.number - std::mem::replace(&mut last, item.number);
                 (step, item.lane, sink.link(&item.message))
             })?;
             continue;
         }
-        for item in feed.items.after(0) {
+        for item in feed.after(0) {
             let (place, is_new) = places.of(&item.message);
             sink.put_part(&(item.number, item.lane, place))?;
             if is_new {
