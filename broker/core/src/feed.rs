@@ -5,6 +5,7 @@
 use std::net::SocketAddr;
 use std::pin::Pin;
 
+pub use broker_config::WhenFull;
 use broker_redact::Sensitive;
 use serde::{Deserialize, Serialize};
 
@@ -13,16 +14,6 @@ use crate::types::{Millis, NodeId};
 
 /// Topics of events. Only the broker's own messages reach a feed from there.
 pub const EVENTS_PREFIX: &str = "$events/";
-
-/// Which message a full feed drops.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum WhenFull {
-    /// The one that has waited longest.
-    #[default]
-    DropOldest,
-    /// The one that arrives.
-    DropNewest,
-}
 
 /// What a feed collects, and how much of it. The log and snapshots hold this form.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -201,4 +192,9 @@ pub trait FeedMember {
 
     /// Proposes messages at once, in the order of the calls. Several calls may be under way.
     fn publish(&self, publications: &[Publication]) -> Publishing;
+}
+
+#[test]
+fn when_full_keeps_its_stored_encoding() {
+    assert_eq!(postcard::from_bytes(&[0, 1]), Ok([WhenFull::DropOldest, WhenFull::DropNewest]));
 }

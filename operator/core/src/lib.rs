@@ -24,4 +24,5 @@ pub mod policy;
 pub mod rights;
 pub mod rollout;
 pub mod schedule;
+mod to_config;
 pub mod user;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use broker_admin_api::IntegrationKind;
 use broker_config::{ActionSpec, BridgeSpec, Integrations, QueueSpec, RuleSpec, Secret, SinkSpec};
-use broker_core::feed::{FeedSpec, Stamp, WhenFull};
+use broker_core::feed::{FeedSpec, Stamp};
 use broker_core::streams::StreamSpec;
 use broker_extension::ExtensionRecord;
 use broker_pipeline::{BridgeRecord, Rule, RuleRecord, SinkRecord, StreamRecord};
@@ -226,10 +226,7 @@ pub(super) fn feed_of(key: &Key, definition: &Definition) -> Option<FeedSpec> {
         filters,
         messages_max: queue.messages_max,
         bytes_max: queue.bytes_max,
-        when_full: match queue.when_full {
-            broker_config::WhenFull::DropOldest => WhenFull::DropOldest,
-            broker_config::WhenFull::DropNewest => WhenFull::DropNewest,
-        },
+        when_full: queue.when_full,
         ..FeedSpec::default()
     };
     match definition {

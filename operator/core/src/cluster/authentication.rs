@@ -6,12 +6,13 @@ use std::path::PathBuf;
 use broker_config::{self as config, Secret};
 use operator_api::cluster::{AuthenticationMethod, authentication as api};
 use operator_api::latest;
-use operator_api::remote::{RemoteTls, TlsMode};
+use operator_api::remote::RemoteTls;
 use operator_api::{SecretName, measure};
 
 use super::secret_files::{Content, SecretFiles};
 use super::{Problem, ProblemReason, ValidatedCluster};
 use crate::policy::check_outside_group;
+use crate::to_config::ToConfig;
 
 pub(crate) const CERTIFICATE: Content = Content::Pem("CERTIFICATE");
 
@@ -119,12 +120,7 @@ fn credentials(
 pub(crate) fn tls(spec: &RemoteTls, files: &mut SecretFiles) -> config::RemoteTls {
     let own = spec.certificate_secret_ref.as_ref();
     config::RemoteTls {
-        mode: match spec.mode {
-            TlsMode::VerifyFull => config::TlsMode::VerifyFull,
-            TlsMode::VerifyCa => config::TlsMode::VerifyCa,
-            TlsMode::Require => config::TlsMode::Require,
-            TlsMode::Disable => config::TlsMode::Disable,
-        },
+        mode: spec.mode.to_config(),
         ca_file: spec.ca_secret_ref.as_ref().map(|at| files.key(at, "ca.crt", CERTIFICATE)),
         certificate_file: own.map(|own| files.entry(&own.name, "tls.crt", CERTIFICATE)),
         key_file: own.map(|own| files.entry(&own.name, "tls.key", Content::Pem("PRIVATE KEY"))),
@@ -141,10 +137,7 @@ fn jwt(spec: &api::JwtSource, files: &mut SecretFiles) -> config::JwtSource {
         groups_claim: spec.groups_claim.clone(),
         keys_file: keys.map(|at| files.key(at, "jwks.json", Content::Text)),
         secret: shared.map(|at| from_file(files.key(at, "secret", Content::Text))),
-        token_from: match spec.token_from {
-            api::TokenFrom::Password => config::TokenFrom::Password,
-            api::TokenFrom::Username => config::TokenFrom::Username,
-        },
+        token_from: spec.token_from.to_config(),
         allow_missing_expiry: spec.allow_missing_expiry,
         leeway_seconds: spec.leeway.as_deref().map(seconds),
         keys_refresh_seconds: spec.keys_refresh.as_deref().map(seconds),
@@ -174,16 +167,8 @@ fn http(spec: &api::HttpSource, files: &mut SecretFiles) -> config::HttpSource {
         url: spec.url.clone(),
         superuser_url: spec.superuser_url.clone(),
         acl_url: spec.acl_url.clone(),
-        request: match spec.request {
-            api::HttpRequest::Json => config::HttpRequest::Json,
-            api::HttpRequest::Form => config::HttpRequest::Form,
-        },
-        response: match spec.response {
-            api::HttpResponse::Identity => config::HttpResponse::Identity,
-            api::HttpResponse::Status => config::HttpResponse::Status,
-            api::HttpResponse::Json => config::HttpResponse::Json,
-            api::HttpResponse::Text => config::HttpResponse::Text,
-        },
+        request: spec.request.to_config(),
+        response: spec.response.to_config(),
         headers: headers(&spec.headers, files),
         bearer_token: token.map(|at| from_file(files.key(at, "token", Content::Text))),
         tls: tls(&spec.tls, files),
@@ -204,7 +189,7 @@ fn sql(spec: &api::SqlSource, files: &mut SecretFiles) -> config::SqlSource {
         acl_query: spec.acl_query.clone(),
         username,
         password,
-        salt_encoding: salt_encoding(spec.salt_encoding),
+        salt_encoding: spec.salt_encoding.to_config(),
         connections_max: spec.connections_max,
         tls: tls(&spec.tls, files),
     }
@@ -234,20 +219,10 @@ fn redis(spec: &api::RedisSource, files: &mut SecretFiles) -> config::RedisSourc
         acls: spec.acls,
         username,
         password,
-        layout: match spec.layout {
-            api::RedisLayout::Hash => config::RedisLayout::Hash,
-            api::RedisLayout::GoAuth => config::RedisLayout::GoAuth,
-        },
-        salt_encoding: salt_encoding(spec.salt_encoding),
+        layout: spec.layout.to_config(),
+        salt_encoding: spec.salt_encoding.to_config(),
         connections_max: spec.connections_max,
         tls: tls(&spec.tls, files),
-    }
-}
-
-fn salt_encoding(spec: api::SaltEncoding) -> config::SaltEncoding {
-    match spec {
-        api::SaltEncoding::Base64 => config::SaltEncoding::Base64,
-        api::SaltEncoding::Utf8 => config::SaltEncoding::Utf8,
     }
 }
 
@@ -256,10 +231,7 @@ fn ldap(spec: &api::LdapSource, files: &mut SecretFiles) -> config::LdapSource {
     let [bind_dn, bind_password] = credentials(account, [Content::Text; 2], files);
     config::LdapSource {
         url: spec.url.clone(),
-        flavor: match spec.flavor {
-            api::LdapFlavor::Generic => config::LdapFlavor::Generic,
-            api::LdapFlavor::ActiveDirectory => config::LdapFlavor::ActiveDirectory,
-        },
+        flavor: spec.flavor.to_config(),
         bind_dn,
         bind_password,
         base_dn: spec.base_dn.clone(),
@@ -269,11 +241,7 @@ fn ldap(spec: &api::LdapSource, files: &mut SecretFiles) -> config::LdapSource {
         group_base_dn: spec.group_base_dn.clone(),
         group_filter: spec.group_filter.clone(),
         nested_groups: spec.nested_groups,
-        group_names: match spec.group_names {
-            api::GroupNames::CommonName => config::GroupNames::CommonName,
-            api::GroupNames::Dn => config::GroupNames::Dn,
-            api::GroupNames::None => config::GroupNames::None,
-        },
+        group_names: spec.group_names.to_config(),
         superuser_filter: spec.superuser_filter.clone(),
         acl_topic_attribute: spec.acl_topic_attribute.clone(),
         acl_access_attribute: spec.acl_access_attribute.clone(),
@@ -292,20 +260,9 @@ fn certificates(
         crl_file: lists
             .map(|at| files.key(at, super::revocation_checks::LIST_KEY, Content::RevocationList)),
         revocation: super::revocation_checks::of_source(spec),
-        username_from: match spec.username_from {
-            api::UsernameFrom::CommonName => config::CertificateUsername::CommonName,
-            api::UsernameFrom::Subject => config::CertificateUsername::Subject,
-        },
+        username_from: spec.username_from.to_config(),
         identity: spec.identity.as_ref().map(|identity| config::CertificateIdentity {
-            field: match identity.field {
-                latest::CertificateField::CommonName => config::CertificateField::CommonName,
-                latest::CertificateField::LastCommonName => {
-                    config::CertificateField::LastCommonName
-                }
-                latest::CertificateField::Dns => config::CertificateField::Dns,
-                latest::CertificateField::Uri => config::CertificateField::Uri,
-                latest::CertificateField::Email => config::CertificateField::Email,
-            },
+            field: identity.field.to_config(),
             pattern: identity.pattern.clone(),
         }),
         pinned_only: spec.issuer_ref.is_some(),

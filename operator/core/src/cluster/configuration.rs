@@ -17,6 +17,7 @@ use super::build::TOKEN_FOLDER;
 use super::names::{ADMIN_PORT, PEER_PORT};
 use super::overlay::{merged, refused};
 use super::{Problem, SecretFiles, ValidatedCluster, authentication};
+use crate::to_config::ToConfig;
 
 /// Where a broker finds its files and which addresses it binds: what differs between platforms.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -134,11 +135,8 @@ fn raw(cluster: &ValidatedCluster, placement: &Placement) -> RawConfig {
     let mut files = SecretFiles::within(&placement.copies_dir);
     RawConfig {
         data_dir: placement.data_dir.clone(),
-        durability: durability(cluster.durability),
-        partition_policy: match cluster.partition_policy {
-            api::PartitionPolicy::Fence => broker_config::PartitionPolicy::Fence,
-            api::PartitionPolicy::Serve => broker_config::PartitionPolicy::Serve,
-        },
+        durability: cluster.durability.to_config(),
+        partition_policy: cluster.partition_policy.to_config(),
         cluster: Some(RawCluster {
             name: cluster.name.clone(),
             id: cluster.cluster_id.clone(),
@@ -161,7 +159,7 @@ fn raw(cluster: &ValidatedCluster, placement: &Placement) -> RawConfig {
             .iter()
             .map(|rule| DurabilityRule {
                 filter: rule.filter.clone(),
-                durability: durability(rule.durability),
+                durability: rule.durability.to_config(),
             })
             .collect(),
         authentication: authentication::sources(cluster, &mut files),
@@ -193,26 +191,11 @@ fn raw_tls(cluster: &ValidatedCluster, placement: &Placement) -> RawTls {
     }
 }
 
-fn durability(durability: api::Durability) -> broker_config::Durability {
-    match durability {
-        api::Durability::Quorum => broker_config::Durability::Quorum,
-        api::Durability::Local => broker_config::Durability::Local,
-        api::Durability::Memory => broker_config::Durability::Memory,
-    }
-}
-
 fn raw_listener(listener: &latest::Listener, placement: &Placement) -> RawListener {
     let port = placement.listener_ports.get(&listener.name).copied();
     RawListener {
         name: listener.name.clone(),
-        protocol: match listener.protocol {
-            api::Protocol::Mqtt => broker_config::Protocol::Mqtt,
-            api::Protocol::Mqtts => broker_config::Protocol::Mqtts,
-            api::Protocol::Ws => broker_config::Protocol::Ws,
-            api::Protocol::Wss => broker_config::Protocol::Wss,
-            api::Protocol::Http => broker_config::Protocol::Http,
-            api::Protocol::Https => broker_config::Protocol::Https,
-        },
+        protocol: listener.protocol.to_config(),
         address: placement.listener_address,
         more_addresses: Vec::new(),
         port: Some(port.unwrap_or_else(|| u16::try_from(listener.port).unwrap_or(0))),
@@ -224,17 +207,10 @@ fn raw_listener(listener: &latest::Listener, placement: &Placement) -> RawListen
         authentication: listener
             .authentication_methods()
             .iter()
-            .map(|method| match method {
-                api::AuthenticationMethod::Password => broker_config::Authentication::Password,
-                api::AuthenticationMethod::X509 => broker_config::Authentication::X509,
-            })
+            .map(|method| method.to_config())
             .collect(),
         anonymous: None,
-        client_certificates: Some(match listener.client_certificates() {
-            api::ClientCertificates::None => broker_config::ClientCertificates::None,
-            api::ClientCertificates::Optional => broker_config::ClientCertificates::Optional,
-            api::ClientCertificates::Required => broker_config::ClientCertificates::Required,
-        }),
+        client_certificates: Some(listener.client_certificates().to_config()),
         websocket_origins: Vec::new(),
         certificate_username: Default::default(),
         certificate_identity: None,

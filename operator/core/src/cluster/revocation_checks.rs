@@ -12,6 +12,7 @@ use super::{Problem, ProblemReason, ValidatedCluster};
 use crate::condition::Finding;
 use crate::expiry::Place;
 use crate::rollout::History;
+use crate::to_config::ToConfig;
 
 /// The feature level of the first brokers that know these settings.
 const LEVEL: u32 = 5;
@@ -35,10 +36,7 @@ pub(super) fn of_source(spec: &CertificateSource) -> config::RevocationChecks {
     config::RevocationChecks {
         crl_urls: spec.crl_urls.clone(),
         crl_refresh_seconds: spec.crl_refresh.as_deref().map(seconds),
-        when_stale: spec.when_stale.map(|when| match when {
-            api::WhenStale::Keep => config::WhenStale::Keep,
-            api::WhenStale::Refuse => config::WhenStale::Refuse,
-        }),
+        when_stale: spec.when_stale.map(ToConfig::to_config),
         ocsp: spec.ocsp.as_ref().map(|ocsp| config::ClientOcsp {
             url: ocsp.url.clone(),
             url_from_certificate: ocsp.url_from_certificate,

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use broker_admin_api::IntegrationStatus as Reported;
-use broker_config::{ExtensionGrants, ExtensionLimits, ExtensionSpec, OnHookFailure};
+use broker_config::{ExtensionGrants, ExtensionLimits, ExtensionSpec};
 use broker_extension::ExtensionRecord;
 use broker_policy::records::Kind as _;
-use operator_api::kinds::extension::{self as api, OnFailure};
+use operator_api::kinds::extension as api;
 use operator_api::{MqttExtension, MqttExtensionStatus, measure};
 
 use super::image::Image;
@@ -20,6 +20,7 @@ use crate::cluster::authentication::tls;
 use crate::cluster::names::WATCH_LABEL;
 use crate::cluster::secret_files::Content;
 use crate::policy::{Problem, ProblemReason};
+use crate::to_config::ToConfig;
 use crate::user::SecretData;
 
 impl Declared for MqttExtension {
@@ -108,10 +109,7 @@ fn extension_spec(object: &MqttExtension, files: &mut SecretFiles) -> ExtensionS
             timeout_ms: read(&limits.timeout, default.timeout_ms, millis),
             concurrency: limits.concurrency.unwrap_or(default.concurrency),
         },
-        on_failure: match spec.on_failure {
-            OnFailure::Refuse => OnHookFailure::Refuse,
-            OnFailure::Continue => OnHookFailure::Continue,
-        },
+        on_failure: spec.on_failure.to_config(),
         order: spec.order,
         ..ExtensionSpec::default()
     }

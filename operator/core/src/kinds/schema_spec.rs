@@ -6,12 +6,13 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use broker_config::{self as config, text};
 use k8s_openapi::api::core::v1::ConfigMap;
-use operator_api::kinds::schema::{Compatibility, FailureAction, Protobuf, Version};
+use operator_api::kinds::schema::{Protobuf, Version};
 use operator_api::{ConfigMapKeyRef, MqttSchema};
 use serde::Deserialize as _;
 use serde_json::Value;
 
 use crate::policy::{Problem, ProblemReason};
+use crate::to_config::ToConfig;
 
 /// The entries of a ConfigMap, from `data` and `binaryData`.
 pub type ConfigMapData = BTreeMap<String, Vec<u8>>;
@@ -41,22 +42,9 @@ pub fn schema_spec(
         name: object.metadata.name.clone().unwrap_or_default(),
         topics: spec.topics.clone(),
         versions: versions.collect::<Result<_, _>>()?,
-        compatibility: match spec.compatibility {
-            Compatibility::None => config::Compatibility::None,
-            Compatibility::Backward => config::Compatibility::Backward,
-            Compatibility::Forward => config::Compatibility::Forward,
-            Compatibility::Full => config::Compatibility::Full,
-            Compatibility::BackwardTransitive => config::Compatibility::BackwardTransitive,
-            Compatibility::ForwardTransitive => config::Compatibility::ForwardTransitive,
-            Compatibility::FullTransitive => config::Compatibility::FullTransitive,
-        },
+        compatibility: spec.compatibility.to_config(),
         on_failure: config::OnFailure {
-            action: match spec.on_failure.action {
-                FailureAction::Refuse => config::FailureAction::Refuse,
-                FailureAction::Divert => config::FailureAction::Divert,
-                FailureAction::Flag => config::FailureAction::Flag,
-                FailureAction::Disconnect => config::FailureAction::Disconnect,
-            },
+            action: spec.on_failure.action.to_config(),
             topic: spec.on_failure.topic.clone(),
         },
         transform: spec.transform.clone(),

@@ -3,13 +3,14 @@
 //! A number that is too large becomes one that the brokers' checks refuse.
 
 use broker_config as config;
-use operator_api::integration::{Queue, WhenFull, bridge, rule, sink};
+use operator_api::integration::{Queue, bridge, rule, sink};
 use operator_api::{MqttBridge, MqttRule, MqttSink, measure};
 
 use super::credentials::{Credentials, FindSecret, Login};
 use crate::cluster::SecretFiles;
 use crate::cluster::authentication::{from_file, headers, seconds, sentinel};
 use crate::cluster::secret_files::Content;
+use crate::to_config::ToConfig;
 
 /// A rule as the brokers get it.
 #[must_use]
@@ -49,10 +50,7 @@ fn queue(spec: &Queue) -> config::QueueSpec {
     config::QueueSpec {
         bytes_max: bytes_max.unwrap_or(default.bytes_max),
         messages_max: spec.messages_max.unwrap_or(default.messages_max),
-        when_full: match spec.when_full {
-            WhenFull::DropOldest => config::WhenFull::DropOldest,
-            WhenFull::DropNewest => config::WhenFull::DropNewest,
-        },
+        when_full: spec.when_full.to_config(),
     }
 }
 
@@ -78,13 +76,7 @@ fn action(spec: &rule::Action) -> Option<config::ActionSpec> {
         path: spec.path.clone(),
         body: spec.body.clone(),
         headers: spec.headers.clone(),
-        method: spec.method.map(|method| match method {
-            rule::HttpMethod::Post => config::HttpMethod::Post,
-            rule::HttpMethod::Put => config::HttpMethod::Put,
-            rule::HttpMethod::Patch => config::HttpMethod::Patch,
-            rule::HttpMethod::Get => config::HttpMethod::Get,
-            rule::HttpMethod::Delete => config::HttpMethod::Delete,
-        }),
+        method: spec.method.map(ToConfig::to_config),
     }))
 }
 
@@ -169,16 +161,8 @@ fn kafka(
         password,
         tls,
         request_bytes_max: spec.request_bytes_max.as_deref().map(bytes),
-        mechanism: match spec.mechanism {
-            sink::SaslMechanism::Plain => config::SaslMechanism::Plain,
-            sink::SaslMechanism::ScramSha256 => config::SaslMechanism::ScramSha256,
-            sink::SaslMechanism::ScramSha512 => config::SaslMechanism::ScramSha512,
-        },
-        compression: match spec.compression {
-            sink::Compression::None => config::KafkaCompression::None,
-            sink::Compression::Gzip => config::KafkaCompression::Gzip,
-            sink::Compression::Snappy => config::KafkaCompression::Snappy,
-        },
+        mechanism: spec.mechanism.to_config(),
+        compression: spec.compression.to_config(),
     }
 }
 
@@ -227,11 +211,7 @@ pub(super) fn bridge(
 
 fn topic(spec: &bridge::BridgeTopic) -> config::BridgeTopic {
     config::BridgeTopic {
-        direction: match spec.direction {
-            bridge::Direction::Out => config::Direction::Out,
-            bridge::Direction::In => config::Direction::In,
-            bridge::Direction::Both => config::Direction::Both,
-        },
+        direction: spec.direction.to_config(),
         filter: spec.filter.clone(),
         qos: spec.qos.unwrap_or(config::BridgeTopic::default().qos),
         local_prefix: spec.local_prefix.clone().unwrap_or_default(),
@@ -260,11 +240,7 @@ fn remote(
     config::BridgeRemote {
         addresses: [&spec.address].into_iter().chain(&spec.fallback_addresses).cloned().collect(),
         round_robin: spec.round_robin,
-        protocol: spec.protocol.map(|protocol| match protocol {
-            bridge::Protocol::V31 => config::ProtocolVersion::V31,
-            bridge::Protocol::V311 => config::ProtocolVersion::V311,
-            bridge::Protocol::V5 => config::ProtocolVersion::V5,
-        }),
+        protocol: spec.protocol.map(ToConfig::to_config),
         profile,
         username,
         password,

@@ -7,7 +7,7 @@ use broker_backup::STATE_BYTES_MAX;
 use broker_config::{INTEGRATIONS_MAX, StreamGroup, StreamRetention, StreamSpec, StreamWhenFull};
 use broker_pipeline::StreamRecord;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use operator_api::kinds::stream::{Group, GroupStatus, WhenFull};
+use operator_api::kinds::stream::{Group, GroupStatus};
 use operator_api::{MqttStream, MqttStreamStatus, measure};
 
 use super::pipeline::invalid;
@@ -16,6 +16,7 @@ use super::{Declared, Find, Others, Room, Traits};
 use crate::capacity::Bytes;
 use crate::cluster::SecretFiles;
 use crate::policy::Problem;
+use crate::to_config::ToConfig;
 
 /// The most groups in a status. Clients can create more.
 const GROUPS_MAX: usize = 64;
@@ -45,10 +46,7 @@ impl Declared for MqttStream {
                 age_seconds: spec.retention.age.as_deref().map(seconds).map(u64::from),
                 bytes: measure::bytes(&spec.retention.bytes).unwrap_or(0),
             },
-            when_full: match spec.when_full {
-                WhenFull::DropOldest => StreamWhenFull::DropOldest,
-                WhenFull::Refuse => StreamWhenFull::Refuse,
-            },
+            when_full: spec.when_full.to_config(),
             groups: spec.groups.iter().map(group).collect(),
         }))
     }

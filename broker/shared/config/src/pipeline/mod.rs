@@ -59,6 +59,7 @@ impl Default for QueueSpec {
 }
 
 /// Which message a full queue drops.
+// The Raft log and snapshots store the variant index: add new variants at the end.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema,
 )]
