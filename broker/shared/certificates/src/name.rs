@@ -95,16 +95,16 @@ pub fn common_name(certificate: &CertificateDer<'_>) -> Option<Arc<str>> {
     name
 }
 
-/// The subject of a certificate as RFC 2253 writes it, last attribute first, which is how Mosquitto
+/// The subject of a certificate as RFC 2253 writes it, last RDN first, which is how Mosquitto
 /// names a client by it: `CN=pump,OU=field,O=Works`. `None` if it is empty or too long.
 #[must_use]
 pub fn subject_name(certificate: &CertificateDer<'_>) -> Option<Arc<str>> {
     let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
     let mut parts = Vec::new();
     for part in certificate.subject().iter_rdn() {
-        let mut attributes = part.iter().map(rfc_2253).collect::<Option<Vec<_>>>()?;
-        attributes.reverse();
-        parts.push(attributes.join("+"));
+        // OpenSSL also reverses a multi-valued RDN. RFC 2253 allows any order, and existing ACLs
+        // and sessions depend on this one.
+        parts.push(part.iter().map(rfc_2253).collect::<Option<Vec<_>>>()?.join("+"));
     }
     parts.reverse();
     let name = parts.join(",");
