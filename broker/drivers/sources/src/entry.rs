@@ -76,6 +76,8 @@ impl Entry {
     pub(crate) fn identity(&self, username: &str) -> Result<Identity> {
         let name = self.field("username", "text", name)?.unwrap_or_else(|| username.to_owned());
         let mut identity = Identity { groups: self.groups()?, ..Identity::named(name) };
+        // In a user entry, this field is defined in seconds.
+        self.field("expires_at", "Unix seconds or an RFC 3339 time", time)?;
         self.restrict(&mut identity)?;
         Ok(identity)
     }

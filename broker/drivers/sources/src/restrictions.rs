@@ -34,6 +34,36 @@ pub(crate) fn named(field: &str) -> Option<&'static str> {
     NAMES.into_iter().find(|name| letters(name).eq(letters(field)))
 }
 
+/// Whether a JWT claim has only its name in common with a restriction, such as `"subs": ["premium"]`.
+/// Other applications share a token, so the broker's administrator often cannot rename its claims.
+pub(crate) fn is_unrelated_claim(name: &str, value: &Value) -> bool {
+    const ACL_WORDS: [&str; 10] = [
+        "pub",
+        "sub",
+        "all",
+        "publish",
+        "subscribe",
+        "permission",
+        "allow",
+        "deny",
+        "topic",
+        "topics",
+    ];
+    if !matches!(named(name), Some("acl" | "acls" | "subs")) || value.is_null() {
+        return false;
+    }
+    let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned).to_lowercase();
+    // An empty object is the legacy ACL that denies everything.
+    let is_acl = text.split_whitespace().collect::<String>() == "{}"
+        || text.contains(['/', '#', '+', '$', '%'])
+        || text.split(|c: char| !c.is_alphabetic()).any(|word| ACL_WORDS.contains(&word));
+    !is_acl
+}
+
+fn milliseconds(value: &Value) -> Option<u64> {
+    entry::time(&(entry::number(value)? / 1000).into())
+}
+
 impl Entry {
     /// Adds this entry's restrictions to an identity.
     pub(crate) fn restrict(&self, identity: &mut Identity) -> Result<()> {
@@ -44,7 +74,10 @@ impl Entry {
                 None => continue,
                 Some("expire_at" | "expires_at") => {
                     let expected = "Unix seconds or an RFC 3339 time";
-                    limits.expires_at = self.field(field, expected, entry::time)?;
+                    // EMQX defines `expire_at` in seconds. Applications also use milliseconds.
+                    let time =
+                        |it| entry::time(it).or(milliseconds(it).filter(|_| field != "expire_at"));
+                    limits.expires_at = self.field(field, expected, time)?;
                 }
                 Some(_) if value == "" => continue,
                 Some("acl") => {

@@ -9,6 +9,8 @@ mod keys;
 mod oauth;
 mod provider;
 
+use std::sync::Once;
+
 use broker_config::{JwtSource, Source, TokenFrom};
 use broker_logins::{Answer, Identity, Question, Refusal};
 use futures::future::BoxFuture;
@@ -17,7 +19,7 @@ use serde_json::Value;
 
 use crate::driver::{Ask, text_password};
 use crate::entry::Entry;
-use crate::restrictions::narrow;
+use crate::restrictions::{is_unrelated_claim, narrow};
 use crate::service::{Service, Subject};
 use crate::sql::Sql;
 use broker_remote::failure::Result;
@@ -35,6 +37,7 @@ pub(crate) struct Jwt {
     keys: Keys,
     database: Option<Sql>,
     service: Option<Service>,
+    unrelated_claim_warning: Once,
 }
 
 impl Jwt {
@@ -48,7 +51,13 @@ impl Jwt {
         let service = config.service.as_ref().map(|http| Service::new(http, source.requests_max));
         let (keys, service) =
             (Keys::new(config, source.grace, source.timeout), service.transpose()?);
-        Ok(Self { config: config.clone(), keys, database, service })
+        Ok(Self {
+            config: config.clone(),
+            keys,
+            database,
+            service,
+            unrelated_claim_warning: Once::new(),
+        })
     }
 
     /// The client's token and its unverified claims, if it names this source's issuer.
@@ -68,6 +77,26 @@ impl Jwt {
         let named = claims.0.get("iss").and_then(Value::as_str).unwrap_or_default();
         let is_ours = self.config.issuer.as_ref().is_none_or(|ours| is_same_issuer(named, ours));
         is_ours.then_some((token, claims))
+    }
+
+    /// Removes the claims that have another purpose than to restrict the login.
+    fn restrictions(&self, mut claims: Entry) -> Entry {
+        // Groups are read only from a token that the broker verifies itself.
+        if let Some(groups) =
+            self.config.groups_claim.as_ref().filter(|_| !self.config.trusts_service())
+        {
+            claims.0.remove(groups);
+        }
+        claims.0.retain(|claim, value| {
+            let is_unrelated = is_unrelated_claim(claim, value);
+            if is_unrelated {
+                self.unrelated_claim_warning.call_once(|| {
+                    tracing::warn!(claim, "a JWT claim contains no ACL rule and restricts nothing");
+                });
+            }
+            !is_unrelated
+        });
+        claims
     }
 
     /// What the token itself says.
@@ -106,7 +135,7 @@ impl Ask for Jwt {
         Box::pin(async move {
             let Some((token, claims)) = self.token(question) else { return Ok(Answer::NotMine) };
             let mut answer = match self.judge(token, &claims, now).await? {
-                Answer::Accepted(identity) => claims.accept(identity)?,
+                Answer::Accepted(identity) => self.restrictions(claims).accept(identity)?,
                 refusal => refusal,
             };
             let Answer::Accepted(identity) = &mut answer else { return Ok(answer) };

@@ -68,3 +68,27 @@ async fn a_token_and_its_service_cannot_return_different_acls() {
     let token = hs256("key", &json!({"acl": {"pub": ["a"]}}));
     assert_answer(&tokens(None, Some(&service)), &token, "two different ACLs").await;
 }
+
+#[tokio::test]
+async fn a_claim_of_another_application_does_not_refuse_the_login() {
+    let (secret, groups_claim) = (Some("key".into()), Some("acls".into()));
+    let driver = driver!(jwt, JwtSource { secret, groups_claim, ..JwtSource::default() });
+    for (claim, value, expected) in [
+        ("acl", json!("editor"), "Accepted"),
+        ("acl", json!(["read", "write"]), "Accepted"),
+        ("acl", json!({"invoices": 7}), "Accepted"),
+        ("subs", json!(["premium"]), "Accepted"),
+        ("subs", json!([]), "Accepted"),
+        ("acls", json!(["/staff"]), r#"groups: ["/staff"]"#),
+        ("expiresAt", json!(3_000_000_000_500_u64), "expires_at: Some(3000000000)"),
+        ("expires_at", json!(3_000_000_000_500_u64), "expires_at: Some(3000000000)"),
+        ("acl", json!("{ }"), "on: All"),
+        ("acl", json!("deny"), "Unusable"),
+        ("acl", json!(["plant/1"]), "Unusable"),
+        ("acl", json!({"Pub": "valve"}), "Unusable"),
+        ("subs", json!(["#"]), "Unusable"),
+    ] {
+        let claims = json!({"sub": "pump", "exp": 4_000_000_000_u64, claim: value});
+        assert_answer(&driver, &hs256("key", &claims), expected).await;
+    }
+}
