@@ -368,3 +368,17 @@ async fn no_status_or_event_quotes_a_secret_of_an_invalid_object() {
         assert!(!shown.to_string().contains("c4n4ry"), "{path}: {shown}");
     }
 }
+
+#[tokio::test]
+async fn a_last_error_is_removed_once_no_broker_reports_it() {
+    let (world, running) = pipeline(8);
+    let error = broker_admin_api::IntegrationError { message: "a payload".into(), at: 1 };
+    world.brokers.report_integrations(|one| one.last_error = Some(error));
+    let has_error = |world: &World| object(world, "rule/hot")["status"]["lastError"].is_string();
+    world.until("the error is reported", has_error).await;
+    running.stop().await;
+    world.brokers.report_integrations(|one| one.last_error = None);
+    let running = world.start();
+    world.until("the error is removed", |world| !has_error(world)).await;
+    running.stop().await;
+}

@@ -13,7 +13,7 @@ use super::image::Image;
 use super::module::{Access, Order, Source};
 use super::pipeline::invalid;
 use super::schema_spec::{config_map, entry};
-use super::status::time;
+use super::status::last_error;
 use super::{Declared, Find, Others, Traits};
 use crate::cluster::SecretFiles;
 use crate::cluster::authentication::tls;
@@ -64,9 +64,7 @@ impl Declared for MqttExtension {
     }
 
     fn count(status: &mut MqttExtensionStatus, whole: &Reported) {
-        if let Some(last) = &whole.last_error {
-            status.last_error = Some(format!("{}: {}", time(last.at), last.message));
-        }
+        status.last_error = last_error(whole);
         let Some(tally) = &whole.extension else { return };
         status.digest = Some(tally.digest.clone()).filter(|digest| !digest.is_empty());
         status.hooks.clone_from(&tally.hooks);

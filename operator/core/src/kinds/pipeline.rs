@@ -9,7 +9,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use operator_api::{IntegrationStatus, MqttBridge, MqttRule, MqttSink};
 
 use super::schema::need_schemas;
-use super::status::time;
+use super::status::{last_error, time};
 use super::{Declared, Find, Others, Room, Traits, spec};
 use crate::cluster::SecretFiles;
 use crate::policy::{Problem, ProblemReason};
@@ -127,16 +127,14 @@ fn need_stream(spec: &RuleSpec, rule: &Rule, others: &Others<'_>) -> Result<(), 
 }
 
 fn count(status: &mut IntegrationStatus, whole: &Reported) {
-    let Reported { counts, queue, dead_letters, last_error, .. } = whole;
+    let Reported { counts, queue, dead_letters, .. } = whole;
     status.delivered = Some(counts.delivered);
     status.failed = Some(counts.failed);
     status.waiting = queue.map(|queue| queue.messages);
     status.dropped = queue.map(|queue| queue.dropped);
     status.oldest_waiting = queue.and_then(|queue| queue.oldest_at).map(time).map(Time);
     status.dead_letters = dead_letters.map(|letters| letters.messages);
-    if let Some(last) = last_error {
-        status.last_error = Some(format!("{}: {}", time(last.at), last.message));
-    }
+    status.last_error = last_error(whole);
 }
 
 /// The keys whose field is not the same name in camel case.

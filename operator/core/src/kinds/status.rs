@@ -281,3 +281,9 @@ fn stream_room(is_refusing: bool) -> Finding {
 pub(super) fn time(second: i64) -> Timestamp {
     Timestamp::from_second(second).unwrap_or_default()
 }
+
+/// The value of `status.lastError`. It lasts only while a broker reports it, so a rolling update
+/// removes the errors of version 0.2.0, which may quote a payload.
+pub(super) fn last_error(whole: &Reported) -> Option<String> {
+    whole.last_error.as_ref().map(|last| format!("{}: {}", time(last.at), last.message))
+}
