@@ -3,7 +3,7 @@
 use anyhow::Result;
 use serde_json::{Value, json};
 use test_kit::guest::{Module, hook};
-use test_servers::{DATABASE, Kafka, MariaDb, PASSWORD, Postgres, Redis, USER, Web};
+use test_servers::{DATABASE, Kafka, MariaDb, PASSWORD, Postgres, Redis, Slapd, USER, Web, hs256};
 
 use super::MARK;
 
@@ -97,6 +97,7 @@ pub(super) struct Servers {
     maria: MariaDb,
     redis: Redis,
     kafka: Kafka,
+    ldap: Slapd,
     web: Web,
 }
 
@@ -136,6 +137,10 @@ fn database(address: &str, secret: &str) -> Value {
 pub(super) fn files() -> Vec<(String, Vec<u8>)> {
     let logins = [
         secret("right", &format!("{{username: {USER}, password: {PASSWORD}}}")),
+        secret(
+            "ldap",
+            &format!("{{username: 'cn=broker,dc=example,dc=org', password: {PASSWORD}}}"),
+        ),
         secret("redis", &format!("{{password: {PASSWORD}}}")),
         secret("wrong", &format!("{{username: {USER}, password: {MARK}-password}}")),
     ];
@@ -183,6 +188,11 @@ impl Servers {
              CREATE FUNCTION fail(v text) RETURNS text
              BEGIN SIGNAL SQLSTATE '40001' SET MESSAGE_TEXT = v; RETURN v; END//"
         ));
+        redis.commands(&format!(
+            "SET mqtt_user:redis-type {MARK}\nHSET mqtt_user:redis-hash password_hash {MARK}\n"
+        ));
+        let ldap = Slapd::start()?;
+        ldap.modify(&Slapd::user("ldap", MARK));
         let web = Web::start(|request| {
             let status = request.path.split('/').find_map(|level| level.parse().ok());
             // An extension gets only the logins that no identity provider knows.
@@ -191,7 +201,7 @@ impl Servers {
                 format!("{request:?}"),
             )
         });
-        Some(Self { postgres, maria, redis, kafka, web })
+        Some(Self { postgres, maria, redis, kafka, ldap, web })
     }
 
     fn webhook(&self) -> Value {
@@ -200,19 +210,48 @@ impl Servers {
             "bearerTokenSecretRef": {"name": "wrong", "key": "password"}})
     }
 
-    /// The identity providers fail for the users `pg`, `my` and `web`.
+    /// The identity providers fail for the [`Self::logins`].
     pub(super) fn cluster(&self) -> Value {
         let [mut pg, mut my] =
             [&self.postgres.server, &self.maria.server].map(|it| database(&it.address(), "right"));
         pg["query"] = "SELECT fail(hash, 28000) AS password_hash FROM users WHERE name = $1".into();
         my["query"] = "SELECT fail(hash) AS password_hash FROM users WHERE name = ?".into();
+        let ldap = json!({"url": format!("ldap://{}", self.ldap.server.address()),
+            "tls": {"mode": "Disable"}, "credentialsSecretRef": {"name": "ldap"},
+            "baseDN": "dc=example,dc=org", "usernameAttribute": "mail"});
+        let jwks = json!({"issuer": self.web.url("/"), "audience": "mqtt",
+            "jwksURL": self.web.url(&format!("/502/?key={MARK}"))});
+        let jwt = json!({"sharedSecretRef": {"name": "wrong", "key": "password"}});
         let spec = json!({"version": env!("CARGO_PKG_VERSION"), "replicas": 1,
             "listeners": [{"name": "plain", "port": 1883, "protocol": "mqtt", "acknowledgePlaintext": true}],
             "brokerConfig": {"log": {"level": "debug"}},
             "policy": {"anonymous": "all", "defaultAccess": {"publish": "Allow", "subscribe": "Allow"}},
             "authentication": [{"name": "pg", "postgresql": pg}, {"name": "my", "mysql": my},
+                {"name": "redis", "redis": login(&self.redis.server.address(), "redis")},
+                {"name": "ldap", "ldap": ldap}, {"name": "jwks", "jwt": jwks}, {"name": "jwt", "jwt": jwt},
                 {"name": "web", "http": self.webhook()}]});
         object("Cluster", "fleet", spec)
+    }
+
+    /// A username, a password, and the cause that the broker must log. The last provider comes first,
+    /// because a provider that is down hides those after it.
+    pub(super) fn logins(&self) -> Vec<(&'static str, String, &'static str)> {
+        let token = |claim: &str, value: Value| {
+            let claims =
+                json!({"sub": "jwt", "exp": 4_000_000_000_u64, "note": MARK, claim: value});
+            hs256(&format!("{MARK}-password"), &claims)
+        };
+        vec![
+            ("door", MARK.into(), "extension door"),
+            ("web", MARK.into(), "status 500"),
+            ("jwt", token("acl", json!([{"permission": MARK}])), "permission must be"),
+            ("jwks", token("iss", self.web.url("/").into()), "status 502"),
+            ("ldap", MARK.into(), "the entry has no mail"),
+            ("redis-type", MARK.into(), "WRONGTYPE"),
+            ("redis-hash", MARK.into(), "redis-hash"),
+            ("my", MARK.into(), "1644"),
+            ("pg", MARK.into(), "SQLSTATE 28000"),
+        ]
     }
 
     /// `port` is the cluster's own, which a bridge connects to.

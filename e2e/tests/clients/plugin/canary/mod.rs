@@ -70,14 +70,13 @@ async fn canary(ctl: &Ctl, up: &LocalUp, servers: &Servers) -> Result<()> {
             ["\"reason\":\"Running\"", "\"reason\":\"Enforced\"", "TargetDown", "StartFailed"];
         until_status(up, manifest, &reasons).await?;
     }
-    provoke(&viewer, port, &mut leaks).await?;
+    provoke(&viewer, servers, port, &mut leaks).await?;
     for Failure { manifest, expected } in &failures {
         leaks.search("a status", &until_status(up, manifest, &[expected, MARK]).await?);
     }
     search_routes(&viewer, &objects, &mut leaks)?;
-    let log = ctl
-        .soon_says("logs fleet-0 --tail -1", 0, &["1644", "status 500", "extension door"])
-        .await?;
+    let causes = Vec::from_iter(servers.logins().iter().map(|login| login.2));
+    let log = ctl.soon_says("logs fleet-0 --tail -1", 0, &causes).await?;
     leaks.search("the broker's log", &log);
     leaks.search("the operator's log", &up.printed());
     ctl.says("report -f report.tgz", 0, &[])?;
@@ -111,7 +110,7 @@ async fn until_status(up: &LocalUp, object: &Value, texts: &[&str]) -> Result<St
 }
 
 /// Publishes and logs in, while the viewer traces the device.
-async fn provoke(viewer: &Browser, port: u16, leaks: &mut Leaks) -> Result<()> {
+async fn provoke(viewer: &Browser, servers: &Servers, port: u16, leaks: &mut Leaks) -> Result<()> {
     let who = Identity { client_id: "device", login: None, session_expiry_seconds: 600 };
     let mut request = json!({"id": "live", "client_id": "device"});
     let mut trace = || -> Result<String> {
@@ -126,8 +125,8 @@ async fn provoke(viewer: &Browser, port: u16, leaks: &mut Leaks) -> Result<()> {
         let _ = device.publish(&topic, PAYLOAD.as_bytes(), true).await;
         traced += &trace()?;
     }
-    for username in ["door", "web", "my", "pg"] {
-        let who = Identity { login: Some((username, MARK)), ..who };
+    for (username, password, _) in servers.logins() {
+        let who = Identity { login: Some((username, &password)), ..who };
         ensure!(Device::connect(port, who).await.is_err(), "{username} has logged in");
         traced += &trace()?;
     }
