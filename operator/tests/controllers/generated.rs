@@ -42,7 +42,7 @@ struct Field {
 struct Generator {
     kind: &'static Kind,
     schema: Value,
-    /// Valid objects to start from.
+    /// Valid objects to start from, smallest first.
     examples: Vec<Value>,
     fields: Vec<Field>,
 }
@@ -53,7 +53,9 @@ static GENERATORS: LazyLock<Vec<Generator>> = LazyLock::new(|| {
     let mut texts = HashMap::new();
     Vec::from_iter(KINDS.iter().map(|kind| {
         let schema = json!((kind.crd)())["spec"]["versions"][0]["schema"]["openAPIV3Schema"].take();
-        let examples = examples.iter().filter(|it| it["kind"] == kind.name()).cloned().collect();
+        let mut examples =
+            Vec::from_iter(examples.iter().filter(|it| it["kind"] == kind.name()).cloned());
+        examples.sort_by_cached_key(|it| it.to_string().len());
         let fields = fields(&schema, &[], &mut texts);
         Generator { kind, schema, examples, fields }
     }))
@@ -145,7 +147,7 @@ impl Generator {
         object
     }
 
-    /// The example that has most of a field's parents.
+    /// The smallest example that has most of a field's parents.
     fn example(&self, field: &Field) -> &Value {
         let has =
             |it: &Value, n: usize| it.pointer(&format!("/{}", field.path[..n].join("/"))).is_some();
@@ -190,7 +192,7 @@ fn validated(cluster: &Value) -> Option<ValidatedCluster> {
 }
 
 /// Validates a cluster, or compiles and checks a declared object.
-fn compile(object: &Value, cluster: &ValidatedCluster) {
+fn compile(object: &Value, cluster: &ValidatedCluster, driver: &mut Driver) {
     let kind = object["kind"].as_str().unwrap_or_default();
     if kind == "MqttCluster" {
         validated(object);
@@ -201,16 +203,21 @@ fn compile(object: &Value, cluster: &ValidatedCluster) {
         config_map: &|_| None,
         module: &|_| Ok(Module::new(b"module", Vec::new()).expect("a module")),
     };
-    let (objects, zero) = ([(kind.parse)(object.clone()).expect("readable")], Duration::ZERO);
-    let retries =
-        RetrySchedule { first: zero, refused_max: zero, transient_max: zero, jitter: 0.0 };
-    Driver::new(retries).integrate(Wanted::of(cluster, &objects, "/etc".as_ref(), find));
+    let objects = [(kind.parse)(object.clone()).expect("readable")];
+    driver.integrate(Wanted::of(cluster, &objects, "/etc".as_ref(), find));
 }
 
 #[test]
 fn every_value_within_the_schema_is_handled_and_any_other_is_named() {
     let cluster =
         validated(&json!({"metadata": {"name": "a"}, "spec": {"version": "0.2.0"}})).unwrap();
+    let zero = Duration::ZERO;
+    let mut driver = Driver::new(RetrySchedule {
+        first: zero,
+        refused_max: zero,
+        transient_max: zero,
+        jitter: 0.0,
+    });
     for generator in GENERATORS.iter() {
         for field in &generator.fields {
             let (example, name) =
@@ -219,7 +226,8 @@ fn every_value_within_the_schema_is_handled_and_any_other_is_named() {
                 let object = generator.with(example, field, value);
                 assert_eq!(problem(&object), None, "{name}: {value}");
                 if name.starts_with("spec") {
-                    let outcome = catch_unwind(AssertUnwindSafe(|| compile(&object, &cluster)));
+                    let outcome =
+                        catch_unwind(AssertUnwindSafe(|| compile(&object, &cluster, &mut driver)));
                     assert!(outcome.is_ok(), "{name}: {value}");
                 }
             }
