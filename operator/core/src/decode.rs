@@ -26,11 +26,13 @@ pub fn unreadable(metadata: &ObjectMeta) -> Option<String> {
     ))
 }
 
-/// Whether this field, such as `spec.authentication`, or a part of it was dropped.
+/// Whether this field, such as `spec.authentication`, a part of it or a parent was dropped.
 #[must_use]
 pub fn is_dropped(metadata: &ObjectMeta, field: &str) -> bool {
     let fields = metadata.annotations.as_ref().and_then(|all| all.get(DROPPED));
-    fields.is_some_and(|fields| fields.lines().any(|line| line.starts_with(field)))
+    let mut paths =
+        fields.into_iter().flat_map(|it| it.lines()).filter_map(|it| it.split(' ').next());
+    paths.any(|path| path.starts_with(field) || field.starts_with(path))
 }
 
 /// Marks an object as readable, after its spec was replaced.

@@ -9,8 +9,7 @@ mod push;
 mod push_test;
 mod survey;
 
-pub(crate) use push::recall_access;
-pub use push::{PolicySync, Pushed, SyncError};
+pub use push::{PolicySync, Pushed, SyncError, recall_access};
 pub use survey::{survey, wait_until_enforced};
 
 /// The time for the rights driver. It comes from the runtime's clock, which tests can pause.

@@ -307,7 +307,7 @@ impl PolicySync {
 }
 
 /// Reads the input of [`Driver::recall_access`] from the leader. A failure counts as a failed push.
-pub(crate) async fn recall_access(
+pub async fn recall_access(
     driver: &mut Driver,
     admin: &dyn BrokerAdmin,
     brokers: &[BrokerEndpoint],

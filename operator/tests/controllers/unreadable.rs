@@ -5,6 +5,8 @@ use kube::api::{DeleteParams, Patch, PatchParams};
 use kube::{Api, ResourceExt as _};
 use operator_api::latest::MqttCluster;
 use operator_api::{MqttAcl, MqttUser};
+use operator_core::cluster::{ClusterFacts, for_access_control};
+use operator_core::decode::decode;
 use serde_json::{Value, json};
 
 use super::api_server;
@@ -115,6 +117,47 @@ async fn unreadable_objects_keep_their_records_while_others_are_enforced() {
 #[tokio::test]
 async fn unreadable_objects_keep_their_records_across_a_restart() {
     keep_their_records(true).await;
+}
+
+#[tokio::test]
+async fn an_unreadable_or_invalid_cluster_without_an_accepted_spec_still_gets_revocations() {
+    for (field, value) in
+        [("spec.replicas", json!(TOO_LARGE)), ("spec.brokerConfig.typo", json!(1))]
+    {
+        let world = World::new();
+        world.brokers.set_feature_level(8);
+        world.apply_quickstart();
+        let running = world.start();
+        world.until("all is ready", World::is_all_ready).await;
+        running.stop().await;
+        let config = "/api/v1/namespaces/iot/configmaps/fleet-config";
+        world.server.put(config, |it| it["data"]["accepted.json"] = json!("{}"));
+        let state = || {
+            (world.server.object(config), ["fleet-ca", "pump-2-mqtt"].map(|it| world.secret(it)))
+        };
+        let (before, count) = (state(), world.brokers.policy().len());
+        set(&world, "cluster/fleet", field, value);
+        let revoked = json!([{"serialNumber": "3fa2b1c4d5e6f7083fa2b1c4d5e6f708"}]);
+        set(&world, "cluster/fleet", "spec.tls.revocation.certificates", revoked);
+        world.edit_rule("narrower");
+
+        let running = world.start();
+        world.until("the ACL is enforced", |it| topics(it, "pump-1") == "narrower").await;
+        world.until("the serial number is revoked", |it| it.brokers.policy().len() > count).await;
+        world.delete(&path("user/pump-1"));
+        world.until("the user is removed", |it| topics(it, "pump-1").is_empty()).await;
+        running.stop().await;
+        assert_eq!(state(), before);
+        assert!(world.deleted_pods().is_empty() && !World::is_ready(&world.cluster()));
+    }
+}
+
+#[test]
+fn a_default_never_replaces_an_unreadable_access_setting_of_a_cluster() {
+    for fields in ["policy: {defaultAccess: {receive: Future}}", "tls: {revocation: 7}", "tls: 7"] {
+        let object = json!({"metadata": {}, "spec": spec(&format!("version: 0.2.0, {fields}"))});
+        assert_eq!(for_access_control(&decode(&object).unwrap(), &ClusterFacts::default()), None);
+    }
 }
 
 #[tokio::test]

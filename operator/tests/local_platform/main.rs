@@ -18,6 +18,7 @@ mod migration;
 mod outside_certificates;
 mod outside_users;
 mod pipelines;
+mod read_back;
 mod rollout;
 mod rotation;
 mod schemas;

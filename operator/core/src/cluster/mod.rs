@@ -51,4 +51,4 @@ pub use problem::{Problem, ProblemReason};
 pub use revocation_checks::NeededList;
 pub use secret_files::{PkiContent, PkiEntry, SecretFiles};
 pub use server_certificates::ServerChain;
-pub use validate::{ClusterFacts, Platform, ValidatedCluster, validate};
+pub use validate::{ClusterFacts, Platform, ValidatedCluster, for_access_control, validate};

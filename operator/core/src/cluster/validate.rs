@@ -19,6 +19,7 @@ use super::names::ClusterNames;
 use super::server_certificates::{self, ServerChain};
 use super::{Problem, ProblemReason, authentication};
 use crate::cert_manager::cluster::{AUTHORITY_FIELD, pending};
+use crate::decode::is_dropped;
 use crate::policy::Editor;
 use crate::rollout::ValidatedRollout;
 
@@ -208,6 +209,15 @@ pub fn validate(
     }
     problems.sort();
     Err(problems)
+}
+
+/// The usable part of a rejected spec, for access control only: no workload may be built from it.
+/// `None` if a default in place of an unreadable field could widen access.
+#[must_use]
+pub fn for_access_control(cluster: &MqttCluster, facts: &ClusterFacts) -> Option<ValidatedCluster> {
+    let required = ["spec.policy", "spec.tls.revocation"];
+    let is_complete = !required.iter().any(|field| is_dropped(&cluster.metadata, field));
+    is_complete.then(|| typed(cluster, facts, &mut Vec::new()))
 }
 
 fn typed(

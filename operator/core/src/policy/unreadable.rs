@@ -5,7 +5,7 @@
 use broker_admin_api::{AclAction, AclSpec, RankedName, RecordOwner, RightsRecord};
 use broker_policy::record::PRIORITY_UNSET;
 use broker_policy::{
-    Acl, AclType, ClientIdPattern, Group, GroupMembership, Record, RecordKey, RecordKind,
+    Acl, AclType, ClientIdPattern, Group, GroupMembership, Quotas, Record, RecordKey, RecordKind,
     RecordSet, Role, RoleAssignment,
 };
 use operator_api::MqttAcl;
@@ -120,7 +120,7 @@ impl Compiler {
     }
 }
 
-/// What the admin API doesn't show, such as credentials and quotas, stays as it was `compiled`.
+/// What the admin API doesn't show, such as credentials, stays as it was `compiled`.
 fn recalled(read: RightsRecord, compiled: Option<Record>) -> Option<Record> {
     let role = |it: RankedName| {
         RoleAssignment::with_priority(it.name, it.priority.unwrap_or(PRIORITY_UNSET))
@@ -133,6 +133,7 @@ fn recalled(read: RightsRecord, compiled: Option<Record>) -> Option<Record> {
         Some(Record::Client(mut client)) => {
             let user = read.user?;
             client.disabled = user.disabled;
+            client.quotas = quotas_in(&read.manifest)?;
             client.client_ids =
                 user.client_ids.iter().map(|id| ClientIdPattern::parse(id)).collect();
             client.groups =
@@ -150,4 +151,15 @@ fn recalled(read: RightsRecord, compiled: Option<Record>) -> Option<Record> {
             Record::Group(Group { name: group.name, roles, ..Group::default() })
         }
     })
+}
+
+/// The admin API returns a user's quotas only in its manifest, as a YAML flow mapping on one line.
+fn quotas_in(manifest: &str) -> Option<Quotas> {
+    let line = manifest.lines().find_map(|line| line.strip_prefix("  quotas: "));
+    let fields = line.into_iter().flat_map(|line| line.trim_matches(['{', '}']).split(", "));
+    let fields = fields.map(|field| {
+        let (name, limit) = field.split_once(": ")?;
+        Some((name, limit.trim_matches('"').parse::<u64>().ok()?))
+    });
+    serde_json::from_value(fields.collect::<Option<_>>()?).ok()
 }

@@ -6,15 +6,16 @@ use std::sync::Arc;
 use k8s_openapi::api::core::v1::Pod;
 use kube::runtime::reflector::{ObjectRef, Store};
 use operator_api::latest::MqttCluster;
-use operator_core::cluster::ValidatedCluster;
 use operator_core::cluster::names::ADMIN_PORT;
+use operator_core::cluster::{ValidatedCluster, for_access_control};
 use operator_pki::{Authority, SecretData};
 use parking_lot::Mutex;
 
 use super::super::error::Error;
 use super::super::scope::{AdminFactory, ClusterKey, Scope};
+use super::{cluster_secret, data_of, dereference};
 use crate::broker_admin::{AdminIdentity, BrokerAdmin, BrokerEndpoint};
-use crate::pass::Certificates;
+use crate::pass::{Certificates, authority_secret};
 
 /// A cluster whose spec makes sense and whose certificates are there.
 #[derive(Clone)]
@@ -108,6 +109,31 @@ impl Prepared {
     fn client(&self) -> (Arc<dyn BrokerAdmin>, SecretData) {
         (Arc::clone(&self.admin), self.certificate.clone())
     }
+}
+
+/// Lets users, ACLs and revocations reach running brokers when neither the cluster's spec nor its last
+/// accepted spec is usable. It only reads the existing Secrets. `None` if it prepared nothing.
+pub(super) fn prepare_access_control(
+    scope: &Scope,
+    key: &ClusterKey,
+    object: &MqttCluster,
+) -> Option<()> {
+    let status =
+        object.status.as_ref().filter(|it| it.founded && scope.brokers.get(key).is_none())?;
+    let facts = dereference::facts(scope, object, status.cluster_id.clone()?);
+    let cluster = Arc::new(for_access_control(object, &facts)?);
+    let read = |name: String| cluster_secret(scope, &cluster, &name).as_deref().map(data_of);
+    let authority = Authority::from_secret_data(&read(authority_secret(&cluster))?)?;
+    // The rejected spec may select a CA that is not in use.
+    let roots = read(cluster.names.ca_bundle_secret())?.remove("ca.crt")?;
+    let certificates = Certificates {
+        authority: (roots == authority.root_bundle_pem().as_bytes()).then(|| Arc::new(authority)),
+        admin: read(cluster.names.admin_secret()),
+        ..Certificates::default()
+    };
+    scope.brokers.prepare(key, &cluster, &certificates).ok()?;
+    scope.rights.wake_if_new(key, &cluster);
+    Some(())
 }
 
 /// Where the admin API of a broker is; `None` while its pod has no address.

@@ -89,6 +89,7 @@ async fn accept(cluster: &Arc<MqttCluster>, scope: &Scope) -> Result<Action, Err
     }
     let before = cluster.status.clone().unwrap_or_default();
     let Some(cluster) = &scope.complete(cluster) else {
+        brokers::prepare_access_control(scope, &key, cluster);
         let after = refused::invalid(cluster, Problem::unreadable(cluster).as_slice(), scope.now());
         report::write(scope, cluster, &before, &after).await?;
         return Ok(Action::requeue(INVALID));
@@ -100,6 +101,7 @@ async fn accept(cluster: &Arc<MqttCluster>, scope: &Scope) -> Result<Action, Err
     let (in_force, alarms) = match orders::find_in_force(scope, &key, cluster, cluster_id).await {
         Ok(found) => found,
         Err(problems) => {
+            brokers::prepare_access_control(scope, &key, cluster);
             let after = refused::invalid(cluster, &problems, now);
             report::write(scope, cluster, &before, &after).await?;
             scope.backoff.succeeded(&key.to_string());
