@@ -159,7 +159,9 @@ impl<T: Clone + serde::Serialize> serde::Serialize for Sorted<T> {
     }
 }
 
-impl<'de, T: Clone + serde::Deserialize<'de>> serde::Deserialize<'de> for Sorted<T> {
+impl<'de, T: Clone + serde::Deserialize<'de>, const CHUNK: usize> serde::Deserialize<'de>
+    for Sorted<T, CHUNK>
+{
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let items = Vec::<T>::deserialize(deserializer)?;
         let chunks = items.chunks(CHUNK / 2).map(|chunk| Arc::new(chunk.to_vec().into())).collect();
