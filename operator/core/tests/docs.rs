@@ -1,5 +1,5 @@
 //! The examples of README.md and docs/: manifests are admitted and make sense, configuration has no unknown key, and rights are
-//! decided as the tables of docs/start/rights.md say.
+//! decided as the tables of docs/start/access-control.md say.
 #![allow(clippy::unwrap_used, reason = "a test ends where something unexpected happens")]
 
 use std::path::{Path, PathBuf};
@@ -123,7 +123,7 @@ fn policy(acls: &[MqttAcl]) -> Policy {
 
 #[test]
 fn rights_are_decided_as_the_documentation_says() {
-    let page = std::fs::read_to_string(root().join("docs/start/rights.md")).unwrap();
+    let page = std::fs::read_to_string(root().join("docs/start/access-control.md")).unwrap();
     let mut count = 0;
     for (yaml, after) in blocks(&page, "yaml") {
         let acls = manifests(yaml).into_iter().filter(|manifest| manifest["kind"] == "MqttAcl");
