@@ -58,7 +58,7 @@ async fn every_kind_moves_to_server_side_apply_without_a_conflict_or_a_change() 
 
 /// The HorizontalPodAutoscaler of the manual.
 fn autoscaler() -> Value {
-    let page = include_str!("../../../docs/guides/autoscaling.md");
+    let page = include_str!("../../../docs/guides/scaling.md");
     let blocks = page.split("```yaml\n").filter_map(|rest| rest.split_once("```"));
     let mut objects = blocks.filter_map(|(yaml, _)| serde_yaml::from_str::<Value>(yaml).ok());
     objects.find(|object| object["kind"] == "HorizontalPodAutoscaler").expect("an example")
