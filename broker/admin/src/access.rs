@@ -16,10 +16,11 @@ use broker_policy::{Action, Because, Explanation, Policy, RecordKey};
 use broker_records::Actor;
 
 use super::AdminContext;
-use super::messages::{listener, on_any_worker};
+use super::messages::listener;
 use super::refusal::Refusal;
 use super::rights::with_view;
 use super::route::{Answer, Body, Route, post};
+use super::workers::{any_worker, inspect};
 use broker_services::login::Logins;
 
 pub(super) fn routes() -> Vec<Route> {
@@ -56,8 +57,8 @@ async fn explain(
         false => 0,
     };
     let (client, text) = (policy.authorizer(username.as_deref(), &client_id), topic.clone());
-    let decided = on_any_worker(&context, move |engine, _, _| {
-        engine.explain_access(&client, listener, action, &text)
+    let decided = inspect(any_worker(&context)?, move |inspector, _, _| {
+        inspector.explain_access(&client, listener, action, &text)
     });
     let (real, explanation) =
         decided.await?.map_err(|why| Refusal::new(Reason::InvalidField, why.to_string()))?;

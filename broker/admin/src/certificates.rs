@@ -14,12 +14,12 @@ use broker_records::Actor;
 use futures::future::try_join_all;
 use serde::{Deserialize, Serialize};
 
-use super::clients::ask;
 use super::peers::{Question, Served, everywhere};
 use super::refusal::Refusal;
 use super::route::{Answer, Body, Route, post};
+use super::workers::inspect;
 use super::{AdminContext, paging};
-use broker_cluster::threads::{Inspect, ShownCertificate, WorkerHandle};
+use broker_cluster::threads::{ShownCertificate, WorkerHandle};
 use broker_tls::{Glance, TlsStore, summary};
 
 const CLIENT_ID_BYTES_MAX: usize = 1_024;
@@ -93,7 +93,7 @@ async fn of_clients(
     let (mut first, mut next, number) = (Vec::new(), Some(0), Some(worker.id.0));
     while let Some(from) = next {
         let portion;
-        (portion, next) = ask(worker, |reply| Inspect::Certificates(from, reply)).await?;
+        (portion, next) = inspect(worker, move |it, _, view| view.certificates(it, from)).await?;
         if portion.is_empty() {
             continue;
         }

@@ -8,7 +8,7 @@ use axum::{Extension, Json};
 use broker_admin_api::AdminRole::{Operator, Viewer};
 use broker_admin_api::{
     ClientDetail, ClientList, ClientPage, ClientQuery, ClientRequest, DisconnectRequest,
-    Disconnected, FoundClient, Gathered, Reason, SessionDeleted, path,
+    Disconnected, FoundClient, Gathered, SessionDeleted, path,
 };
 use broker_core::durable_sessions::{Operation, SHARDS};
 use broker_process::blocking::spawn_blocking;
@@ -16,14 +16,15 @@ use broker_records::audit::{Note, cut};
 use broker_records::{Actor, Via};
 use futures::future::try_join_all;
 use serde::{Deserialize, Serialize};
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::Semaphore;
 use tokio::try_join;
 
 use super::peers::{Question, Served, everywhere};
 use super::refusal::Refusal;
 use super::route::{Answer, Body, Route, post};
+use super::workers::{on_each, scan};
 use super::{AdminContext, paging};
-use broker_cluster::threads::{Clock, Inspect, Listing, ToWorker, WorkerHandle};
+use broker_cluster::threads::{Clock, WorkerHandle};
 
 /// Most threads that search the durable sessions, for all requests together.
 const SEARCHERS_MAX: usize = 4;
@@ -59,8 +60,7 @@ impl Question for List {
     type Part = ClientList;
 
     async fn answer(self, context: &AdminContext, _: &Actor) -> Result<ClientList, Refusal> {
-        let lists = context.workers.iter().map(|worker| list_of(worker, &self.0));
-        let mut list = merged(&self.0, try_join_all(lists).await?);
+        let mut list = list_of(&context.workers, &self.0).await?;
         for client in &mut list.clients {
             client.broker = Some(context.links.name().to_owned());
         }
@@ -70,14 +70,12 @@ impl Question for List {
 
 /// Asks for one step at a time, so that the worker's clients are served in between.
 pub(super) async fn list_of(
-    worker: &WorkerHandle,
+    workers: &[WorkerHandle],
     query: &ClientQuery,
 ) -> Result<ClientList, Refusal> {
-    let mut listing = Box::new(Listing { page: ClientPage::owning(query.clone()), next: Some(0) });
-    while listing.next.is_some() {
-        listing = ask(worker, |reply| Inspect::List(listing, reply)).await?;
-    }
-    Ok(listing.page.finish())
+    let new = |_| ClientPage::owning(query.clone());
+    let pages = scan(workers, 0, new, |it, _, page, from| it.list_clients(from, page)).await?;
+    Ok(merged(query, pages.into_iter().map(ClientPage::finish)))
 }
 
 /// The durable sessions without a connection. Every broker has all of them, so only one is asked.
@@ -144,7 +142,8 @@ impl Question for Describe {
     type Part = Option<ClientDetail>;
 
     async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, Refusal> {
-        let found = ask_each(context, |reply| Inspect::Describe(self.0.clone(), reply)).await?;
+        let id = self.0.clone();
+        let found = on_each(context, move |it, _, view| view.client(it.inspect(), &id)).await?;
         let Some(mut here) = connected_first(found) else { return Ok(None) };
         here.summary.broker = Some(context.links.name().to_owned());
         if here.summary.durable
@@ -207,7 +206,8 @@ impl Question for Disconnect {
     type Part = bool;
 
     async fn answer(self, context: &AdminContext, actor: &Actor) -> Result<bool, Refusal> {
-        let found = ask_each(context, |reply| Inspect::Disconnect(self.0.clone(), reply)).await?;
+        let request = self.0.clone();
+        let found = on_each(context, move |it, now, _| it.disconnect_client(now, &request)).await?;
         if found.contains(&true) {
             let client_id = &self.0.client_id;
             if actor.via == Via::Broker {
@@ -258,7 +258,8 @@ impl Question for Delete {
     type Part = Had;
 
     async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Had, Refusal> {
-        let found = ask_each(context, |reply| Inspect::Delete(self.0.clone(), reply)).await?;
+        let id = self.0.clone();
+        let found = on_each(context, move |it, now, _| it.delete_client(now, &id)).await?;
         let durable = context.meta.sessions().contains(&self.0);
         Ok(Had { in_memory: found.contains(&true), durable })
     }
@@ -294,21 +295,4 @@ async fn discard(context: &AdminContext, client_id: &str) -> Result<(), Refusal>
     let proposed = context.meta.propose_sessions(Clock::start().now(), operation.into()).await?;
     context.meta.applied_here(proposed.log_index).await;
     Ok(())
-}
-
-async fn ask_each<T>(
-    context: &AdminContext,
-    question: impl Fn(oneshot::Sender<T>) -> Inspect,
-) -> Result<Vec<T>, Refusal> {
-    try_join_all(context.workers.iter().map(|worker| ask(worker, &question))).await
-}
-
-pub(super) async fn ask<T>(
-    worker: &WorkerHandle,
-    question: impl FnOnce(oneshot::Sender<T>) -> Inspect,
-) -> Result<T, Refusal> {
-    let (reply, answer) = oneshot::channel();
-    // A worker that has stopped drops the question, and `reply` with it.
-    let _ = worker.inbox.send(ToWorker::Inspect(question(reply))).await;
-    answer.await.map_err(|_| Refusal::new(Reason::Unavailable, "the broker is stopping"))
 }

@@ -48,6 +48,7 @@ mod streams;
 mod timeline;
 mod token;
 mod usage;
+mod workers;
 
 use std::io;
 use std::net::SocketAddr;

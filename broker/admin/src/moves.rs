@@ -8,17 +8,16 @@ use axum::extract::State;
 use axum::{Extension, Json};
 use broker_admin_api::AdminRole::Operator;
 use broker_admin_api::{MoveRequest, MoveStatus, Reason, path};
-use broker_cluster::threads::Inspect;
 use broker_process::sync::lock;
 use broker_records::Actor;
 use broker_records::audit::Note;
 use tokio::task::JoinHandle;
 
 use super::AdminContext;
-use super::clients::ask;
 use super::drain::check_rate;
 use super::refusal::Refusal;
 use super::route::{Answer, Body, Route, post};
+use super::workers::command;
 use broker_services::audit::acted;
 use broker_services::pacing::Portions;
 
@@ -88,8 +87,9 @@ async fn run(context: AdminContext, request: MoveRequest) {
         while due > 0 {
             let clients_max = due.div_ceil(turns.len().max(1));
             let Some((worker, looked)) = turns.pop_front() else { return };
-            let question = |reply| Inspect::Move { clients_max, is_forced: request.force, reply };
-            let Ok(step) = ask(worker, question).await else { return };
+            let step =
+                command(worker, move |it, now, _| it.move_some(now, clients_max, request.force));
+            let Ok(step) = step.await else { return };
             context.moves.moved.fetch_add(step.moved as u64, Ordering::Relaxed);
             due -= step.moved;
             if looked + step.looked < step.places {

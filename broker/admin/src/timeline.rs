@@ -15,12 +15,11 @@ use broker_process::blocking::spawn_blocking;
 use broker_records::Actor;
 use serde::{Deserialize, Serialize};
 
-use super::clients::ask;
 use super::peers::{Question, Served, everywhere};
 use super::refusal::Refusal;
 use super::route::{Answer, Body, Route, get, post};
+use super::workers::inspect;
 use super::{AdminContext, paging};
-use broker_cluster::threads::Inspect;
 
 /// A broker tells of so many clients, the most restless first.
 const RESTLESS_MAX: usize = 1_000;
@@ -53,7 +52,7 @@ async fn read(
     for worker in context.workers.iter() {
         let mut next = Some(0);
         while let Some(from) = next {
-            let portion = ask(worker, |reply| Inspect::Timeline(from, reply)).await?;
+            let portion = inspect(worker, move |inspector, _, _| inspector.timeline(from)).await?;
             found.entries.extend(portion.entries.into_iter().filter(&is_wanted));
             found.remembered_since_ms = found.remembered_since_ms.max(portion.lost_until_ms);
             next = portion.next;

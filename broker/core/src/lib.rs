@@ -19,6 +19,7 @@ pub mod memory_budget;
 pub mod person;
 pub mod retained;
 pub mod router;
+pub mod scan;
 pub mod session;
 mod slots;
 mod sorted;

@@ -28,16 +28,18 @@ impl Worker {
                 engine.spare(now, None);
             }
             ControlOrder::Kick(users, reply) => {
-                for (_, connection) in engine.connections_of(&users) {
+                for (_, connection) in engine.inspect().connections_of(&users) {
                     engine.kick(now, connection);
                 }
                 let _ = reply.send(Vec::new());
             }
             ControlOrder::Locate(users, reply) => {
-                let found = engine.connections_of(&users).into_iter().map(|(user, connection)| {
-                    let address = self.socket(connection).and_then(|socket| socket.address());
-                    (user.to_owned(), address.map(|address| address.ip().to_canonical()))
-                });
+                let found = engine.inspect().connections_of(&users).into_iter().map(
+                    |(user, connection)| {
+                        let address = self.socket(connection).and_then(|socket| socket.address());
+                        (user.to_owned(), address.map(|address| address.ip().to_canonical()))
+                    },
+                );
                 let _ = reply.send(found.collect());
             }
         }

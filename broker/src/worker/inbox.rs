@@ -153,7 +153,7 @@ impl Worker {
                 set_pace(self, clients_per_second);
             }
             ToWorker::Pressure(pressure) => engine.set_pressure(now, pressure),
-            ToWorker::Inspect(question) => self.inspect(&mut engine, question),
+            ToWorker::Inspect(task) => task.0(&mut engine, self.now(), &**self),
             ToWorker::Control(order) => self.obey(&mut engine, order),
             ToWorker::Stop => return true,
         }

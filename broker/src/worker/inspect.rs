@@ -1,66 +1,44 @@
-//! Answers the admin API's questions about clients.
+//! Adds listener names, byte counts and client certificates to the results of admin queries.
 
 use broker_admin_api::ClientDetail;
-use broker_core::engine::{ConnectionNames, Engine};
+use broker_certificates::Facts;
+use broker_cluster::threads::{CertificateBatch, ShownCertificate, WorkerView};
+use broker_core::engine::Inspector;
+use broker_core::scan::{BATCH_BUDGET, Scan};
 
 use super::state::Worker;
-use broker_cluster::threads::Inspect;
 
-impl ConnectionNames for Worker {
+impl WorkerView for Worker {
     fn listener_name(&self, listener: u8) -> Option<String> {
         Some(self.shared.listeners.get(usize::from(listener))?.name.clone())
     }
-}
 
-impl Worker {
-    /// What the engine knows of a client, with what its socket knows.
-    fn describe_client(&self, engine: &Engine, client_id: &str) -> Option<ClientDetail> {
-        let mut detail = engine.client(self.now(), client_id, self)?;
-        let socket = engine.connection_of_client(client_id).and_then(|id| self.socket(id));
-        if let Some((connection, socket)) = detail.connection.as_mut().zip(socket) {
+    fn client(&self, inspector: Inspector<'_>, client_id: &str) -> Option<ClientDetail> {
+        let mut detail = inspector.client(self.now(), client_id)?;
+        if let Some(connection) = &mut detail.connection
+            && let Some((id, listener)) = inspector.connection_of_client(client_id)
+        {
+            connection.listener = self.listener_name(listener);
+            let Some(socket) = self.socket(id) else { return Some(detail) };
             connection.counters.bytes_in = socket.bytes_in.get();
             connection.counters.bytes_out = socket.bytes_out.get();
-            connection.certificate = self.certificate(socket.connection);
+            let facts = socket.transport().client_chain().first().and_then(Facts::of);
+            let revoked = self.shared.tls.revoked().listed();
+            connection.certificate = facts.map(|facts| broker_tls::summary(&facts, &revoked));
         }
         Some(detail)
     }
 
-    /// Answers one question. Its sender may have stopped waiting.
-    pub(super) fn inspect(&self, engine: &mut Engine, question: Inspect) {
-        match question {
-            Inspect::List(mut listing, reply) => {
-                let from = listing.next;
-                listing.next = from.and_then(|at| engine.list_clients(at, &mut listing.page));
-                let _ = reply.send(listing);
-            }
-            Inspect::Delete(client_id, reply) => {
-                let _ = reply.send(engine.delete_client(self.now(), &client_id));
-            }
-            Inspect::Describe(client_id, reply) => {
-                let _ = reply.send(self.describe_client(engine, &client_id));
-            }
-            Inspect::Timeline(from, reply) => {
-                let _ = reply.send(engine.timeline(from));
-            }
-            Inspect::Certificates(from, reply) => {
-                let _ = reply.send(self.certificates(engine, from));
-            }
-            Inspect::Taps(specs, reply) => {
-                let _ = reply.send(engine.exchange_taps(self.now(), &specs));
-            }
-            Inspect::Task(task) => task.0(engine, self.now(), self),
-            Inspect::MessagesOf(person, from, reply) => {
-                let _ = reply.send(engine.messages_of(&person, from));
-            }
-            Inspect::Forget(person, from, reply) => {
-                let _ = reply.send(engine.forget(self.now(), &person, from));
-            }
-            Inspect::Move { clients_max, is_forced, reply } => {
-                let _ = reply.send(engine.move_some(self.now(), clients_max, is_forced));
-            }
-            Inspect::Disconnect(request, reply) => {
-                let _ = reply.send(engine.disconnect_client(self.now(), &request));
-            }
-        }
+    fn certificates(&self, inspector: Inspector<'_>, from: usize) -> CertificateBatch {
+        let mut found = Vec::new();
+        let scan = Scan::new(from..self.slot_count()).advance(BATCH_BUDGET, |slot| {
+            found.extend(self.socket_at(slot).and_then(|socket| {
+                let der = socket.transport().client_chain().first()?.to_vec();
+                let client_id = inspector.client_id_of(socket.connection)?.clone();
+                Some(ShownCertificate { slot, client_id, der })
+            }));
+            0
+        });
+        (found, scan.cursor())
     }
 }

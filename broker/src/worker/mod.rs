@@ -7,7 +7,6 @@
 //! batch. One task reads all sockets that were woken, so the flush comes after them.
 
 mod authentication;
-mod certificates;
 mod connection;
 mod connection_log;
 mod control;

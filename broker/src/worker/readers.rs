@@ -157,7 +157,7 @@ fn read(worker: &Worker, socket: &Socket, left: &mut Budget) -> Left {
             }
             // TLS and WebSocket may end in the read that brings a last message. The end of the
             // stream is read when that message has had its answer or its turn.
-            ReadProgress::Ended if worker.engine.borrow().holds_packet(socket.connection) => {
+            ReadProgress::Ended if worker.engine.borrow().is_blocked(socket.connection) => {
                 socket.pause()
             }
             ReadProgress::Ended => worker.forget(socket),

@@ -54,7 +54,7 @@ impl Worker {
     ) {
         let mut engine = self.engine.borrow_mut();
         engine.trace_refusal(connection, username, &reason);
-        let client_id = client_id.or_else(|| engine.client_id_of(connection)).cloned();
+        let client_id = client_id.or_else(|| engine.inspect().client_id_of(connection)).cloned();
         let client_id = client_id.as_ref().map(ClientId::as_str);
         let who = Applicant { address: engine.address_of(connection), client_id, username };
         engine.note_refused(self.now(), who, reason);

@@ -2,10 +2,10 @@
 //!
 //! rustls keeps a client's chain, also of a resumed session. So a connection stores nothing for this.
 
-use std::cell::Cell;
 use std::rc::Rc;
 
 use broker_core::codec::ReasonCode;
+use broker_core::scan::BATCH_BUDGET;
 use broker_core::types::ConnectionId;
 use broker_revocation::{Reason, Revocation};
 use rustls::pki_types::CertificateDer;
@@ -16,22 +16,7 @@ use super::transport::Transport;
 use broker_process::telemetry::LineLimit;
 use broker_tls::client_name;
 
-/// Sockets looked at in one slice: about a millisecond if all have certificates.
-const SLICE: usize = 512;
-
 static LINES: LineLimit = LineLimit::new("more clients have shown revoked certificates");
-
-/// One round over the sockets after each change of the registry. A change during a round makes it
-/// longer, and doesn't send it back, so that a stream of changes starves no socket.
-#[derive(Debug, Default)]
-pub(super) struct Sweep {
-    /// The version of the registry that the round began with.
-    version: Cell<u64>,
-    /// The slots that existed then. Later sockets were checked as they came.
-    slots: Cell<usize>,
-    next: Cell<usize>,
-    left: Cell<usize>,
-}
 
 /// Sweeps after each change, for as long as it is polled.
 pub(super) async fn run(worker: Rc<Worker>) {
@@ -67,17 +52,15 @@ impl Worker {
 
     /// Looks at some more sockets; `false` when none has a certificate that is revoked by now.
     pub(super) fn continue_sweep(&self) -> bool {
-        let (sweep, listed) = (&self.sweep, self.shared.tls.revoked().listed());
-        if sweep.version.replace(listed.version()) != listed.version() {
-            sweep.slots.set(self.slot_count());
-            sweep.left.set(if listed.is_empty() { 0 } else { sweep.slots.get() });
+        let listed = self.shared.tls.revoked().listed();
+        let (version, mut scan) = self.revocation_scan.get();
+        if version != listed.version() {
+            // Sockets that open later are checked when they are added.
+            scan = scan.restart(if listed.is_empty() { 0 } else { self.slot_count() });
         }
-        for _ in 0..sweep.left.get().min(SLICE) {
-            let slot = sweep.next.get() % sweep.slots.get();
-            sweep.next.set(slot + 1);
-            sweep.left.set(sweep.left.get() - 1);
+        let scan = scan.advance(BATCH_BUDGET, |slot| {
             let socket = self.socket_at(slot).filter(|socket| socket.phase() == Phase::Open);
-            let Some(socket) = socket else { continue };
+            let Some(socket) = socket else { return 0 };
             let transport = socket.transport();
             if listed.refuses(transport.client_chain()) {
                 tell(
@@ -87,8 +70,10 @@ impl Worker {
                 self.engine.borrow_mut().end_revoked(self.now(), socket.connection);
                 self.flush.set();
             }
-        }
-        sweep.left.get() > 0
+            0
+        });
+        self.revocation_scan.set((listed.version(), scan));
+        scan.cursor().is_some()
     }
 }
 

@@ -7,6 +7,7 @@ use std::task::{Context, Waker};
 
 use broker_core::engine::Engine;
 use broker_core::interest::Destination;
+use broker_core::scan::Scan;
 use broker_core::types::{ConnectionId, Millis};
 use mio::Token;
 
@@ -19,7 +20,6 @@ use super::linger::Lingering;
 use super::outbox::Outbox;
 use super::poller::Poller;
 use super::readers::Woken;
-use super::revoked::Sweep;
 use super::signal::Signal;
 use super::socket::{Phase, Scratch, Socket};
 use super::tasks::Failure;
@@ -44,7 +44,8 @@ pub(super) struct Worker {
     pub(super) pace: Pace,
     pub(super) enforcing: Enforcing,
     pub(super) extension_logins: ExtensionLogins,
-    pub(super) sweep: Sweep,
+    /// The scan for revoked certificates, and the version of the registry that started it.
+    pub(super) revocation_scan: Cell<(u64, Scan)>,
     pub(super) hub: Outbox<ToHub>,
     /// By worker id; `None` at this worker's own.
     pub(super) workers: Vec<Option<Outbox<ToWorker>>>,
@@ -103,7 +104,7 @@ impl Worker {
             pace: Pace::default(),
             enforcing: Enforcing::default(),
             extension_logins: ExtensionLogins::default(),
-            sweep: Sweep::default(),
+            revocation_scan: Cell::default(),
             is_stopping: Cell::new(false),
             failure: Failure::default(),
             poller,

@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use broker_admin_api::Reason;
-use broker_cluster::threads::{Clock, Inspect, WorkerHandle};
+use broker_cluster::threads::{Clock, WorkerHandle};
 use broker_core::tap::{Subject, TapSpec};
 use broker_process::blocking::spawn_blocking;
 use broker_records::Actor;
@@ -15,8 +15,8 @@ use tokio::time::timeout;
 
 use super::tree::{Tree, TreePart, TreeQuery};
 use super::views::{Page, Views, Wish};
-use crate::clients::ask;
 use crate::refusal::Refusal;
+use crate::workers::command;
 
 /// Polls that wait. A further one is refused.
 const POLLS_MAX: usize = 128;
@@ -124,7 +124,8 @@ impl Clerk {
         let specs: Arc<[TapSpec]> = self.views.taps(self.clock.now()).into();
         let (mut catches, mut tallies) = (Vec::new(), Vec::new());
         for worker in self.workers.iter() {
-            let harvest = ask(worker, |reply| Inspect::Taps(Arc::clone(&specs), reply)).await?;
+            let specs = Arc::clone(&specs);
+            let harvest = command(worker, move |it, now, _| it.exchange_taps(now, &specs)).await?;
             catches.extend(harvest.catches);
             tallies.extend(harvest.tally);
         }

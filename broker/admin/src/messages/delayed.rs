@@ -22,10 +22,11 @@ use serde::{Deserialize, Serialize};
 
 use super::content::{check_filter, content, is_found, summary};
 use super::page::{Page, Row};
-use super::{AdminContext, Refusal, audit, check_removals, commit, on_worker, scan};
+use super::{AdminContext, Refusal, audit, check_removals, commit};
 use crate::paging::limit;
 use crate::peers::{Question, everywhere};
 use crate::route::{Answer, Body};
+use crate::workers::{command, inspect, scan};
 
 impl Row for DelayedSummary {
     type Key = DelayedId;
@@ -93,10 +94,11 @@ impl Question for List {
     async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, Refusal> {
         let limit = limit(self.0.limit)?;
         let new = |worker| Search::new(&self.0, limit, Some(context.links.name()), worker);
-        let searches = scan(context, start_of(&self.0), new, |engine, _, search, first| {
-            let next = engine.show_delayed(first, &mut |held| search.visit(held));
-            search.goes_on(next)
-        });
+        let searches =
+            scan(&context.workers, start_of(&self.0), new, |inspector, _, search, first| {
+                let next = inspector.show_delayed(first, &mut |held| search.visit(held));
+                search.goes_on(next)
+            });
         Ok(Page::merged(limit, searches.await?.into_iter().map(|search| search.page.finish())))
     }
 }
@@ -151,7 +153,8 @@ impl Question for Read {
         let (Some(worker), key) = (worker_of(context, &self.0), key_of(&self.0)) else {
             return Ok(None);
         };
-        let message = on_worker(worker, move |engine, _, _| engine.delayed_message(key).cloned());
+        let message =
+            inspect(worker, move |inspector, _, _| inspector.delayed_message(key).cloned());
         Ok(message.await?.as_ref().and_then(content))
     }
 }
@@ -189,7 +192,7 @@ impl Question for Delete {
         let (Some(worker), key) = (worker_of(context, &self.0), key_of(&self.0)) else {
             return Ok(None);
         };
-        let message = on_worker(worker, move |engine, _, _| engine.delete_delayed(key)).await?;
+        let message = command(worker, move |engine, _, _| engine.delete_delayed(key)).await?;
         message.iter().for_each(|message| audit_deletion(actor, message));
         Ok(Some(EntryDeleted { deleted: message.is_some() }))
     }

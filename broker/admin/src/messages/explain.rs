@@ -20,13 +20,14 @@ use serde::{Deserialize, Serialize};
 
 use super::content::{check_topic, packet, payload, qos};
 use super::receivers::Receivers;
-use super::{AdminContext, Refusal, invalid, on_any_worker, on_worker};
+use super::{AdminContext, Refusal, invalid};
 use crate::access::{Login, login};
 use crate::extensions::at_delivery;
 use crate::paging::limit;
 use crate::peers::{Question, everywhere};
 use crate::route::{Answer, Body};
 use crate::rule_trial::in_turn;
+use crate::workers::{any_worker, command, inspect};
 
 /// Stands for a payload that is not given. An empty one would remove the retained message.
 const SOME_PAYLOAD: [u8; 1] = [0];
@@ -45,8 +46,8 @@ impl Question for ListenerOf {
     async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, Refusal> {
         for worker in context.workers.iter() {
             let client_id = self.0.clone();
-            let name = on_worker(worker, move |engine, _, names| {
-                names.listener_name(engine.listener_of(&client_id)?)
+            let name = inspect(worker, move |inspector, _, view| {
+                view.listener_name(inspector.connection_of_client(&client_id)?.1)
             });
             if let Some(name) = name.await? {
                 return Ok(Some(name));
@@ -72,10 +73,10 @@ pub(super) async fn explain(
     let (number, listener) =
         listener(&context, &actor, request.listener.as_ref(), &request.client_id).await?;
     let (asked, user, sent) = (Arc::clone(&request), username.clone(), Arc::clone(&bytes));
-    let admission = on_any_worker(&context, move |engine, now, _| {
+    let admission = inspect(any_worker(&context)?, move |inspector, now, _| {
         let author = Author { client_id: &asked.client_id, username: user.as_deref() };
         let publish = packet(&asked.topic, qos, asked.retain, &sent);
-        engine.try_admission(now, author, number, &publish)
+        inspector.try_admission(now, author, number, &publish)
     });
     let admission = admission.await?;
     let mut way = MessageWay { listener, ..admitted(&request, &admission, refusal) };
@@ -135,10 +136,11 @@ async fn at_gate(
     way: &mut MessageWay,
 ) -> Result<Option<Message>, Refusal> {
     let (client_id, has_payload) = (request.client_id.clone(), request.payload_base64.is_some());
-    let judged = on_any_worker(context, move |engine, now, _| {
+    let judged = command(any_worker(context)?, move |engine, now, _| {
         let author =
             Author { client_id: &client_id, username: username.as_ref().map(AsRef::as_ref) };
-        let Some(publish) = message.publish().filter(|it| engine.is_checked(it.topic)) else {
+        let Some(publish) = message.publish().filter(|it| engine.inspect().is_checked(it.topic))
+        else {
             return (None, Some(message));
         };
         if !has_payload {
@@ -189,7 +191,7 @@ pub(crate) async fn listener(
     name: Option<&String>,
     client_id: &str,
 ) -> Result<(u8, Option<String>), Refusal> {
-    let names = on_any_worker(context, |_, _, names| {
+    let names = inspect(any_worker(context)?, |_, _, names| {
         (0..=u8::MAX).map_while(|number| names.listener_name(number)).collect::<Vec<_>>()
     });
     let names = names.await?;

@@ -14,10 +14,11 @@ use serde::{Deserialize, Serialize};
 use super::content::is_found;
 use super::page::{Page, Row};
 use super::subscriptions::{Brokers, text_bytes};
-use super::{AdminContext, Refusal, scan};
+use super::{AdminContext, Refusal};
 use crate::paging::limit;
 use crate::peers::{Question, everywhere};
 use crate::route::{Answer, Body};
+use crate::workers::scan;
 
 /// Most members that a group names, and most bytes of their names.
 const MEMBERS_MAX: usize = 100;
@@ -106,8 +107,8 @@ impl Question for List {
     async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, Refusal> {
         let limit = limit(self.0.limit)?;
         let new = |_| Search::new(context, &self.0, limit);
-        let searches = scan(context, 0, new, |engine, _, search, from| {
-            engine.show_subscriptions(from, search)
+        let searches = scan(&context.workers, 0, new, |inspector, _, search, from| {
+            inspector.show_subscriptions(from, search)
         });
         Ok(Page::merged(limit, searches.await?.into_iter().map(|search| search.page.finish())))
     }

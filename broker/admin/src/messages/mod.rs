@@ -15,19 +15,15 @@ mod subscriptions;
 
 use broker_admin_api::AdminRole::{Operator, Viewer};
 use broker_admin_api::{Reason, path};
-use broker_cluster::threads::{Clock, EngineTask, Inspect, WorkerHandle};
+use broker_cluster::threads::Clock;
 use broker_core::cluster_state::Feature;
 use broker_core::durable_sessions::{Operation, OperationOutcome};
-use broker_core::engine::{ConnectionNames, Engine};
-use broker_core::types::Millis;
 use broker_records::Actor;
 use broker_records::audit::Note;
-use futures::future::try_join_all;
 
 pub(super) use explain::listener;
 
 use super::AdminContext;
-use super::clients::ask;
 use super::console::invalid;
 use super::peers::Served;
 use super::refusal::Refusal;
@@ -61,52 +57,6 @@ pub(super) fn questions() -> Vec<Served> {
         Served::of::<explain::ListenerOf>(),
         Served::of::<receivers::Receivers>(),
     ]
-}
-
-/// Has a worker run a short task on its engine.
-async fn on_worker<T: Send + 'static>(
-    worker: &WorkerHandle,
-    task: impl FnOnce(&mut Engine, Millis, &dyn ConnectionNames) -> T + Send + 'static,
-) -> Result<T, Refusal> {
-    ask(worker, |reply| {
-        Inspect::Task(EngineTask(Box::new(move |engine, now, names| {
-            let _ = reply.send(task(engine, now, names));
-        })))
-    })
-    .await
-}
-
-/// The same on any worker, for what all engines know alike.
-pub(super) async fn on_any_worker<T: Send + 'static>(
-    context: &AdminContext,
-    task: impl FnOnce(&mut Engine, Millis, &dyn ConnectionNames) -> T + Send + 'static,
-) -> Result<T, Refusal> {
-    let stopped = || Refusal::new(Reason::Unavailable, "the broker has no worker");
-    on_worker(context.workers.first().ok_or_else(stopped)?, task).await
-}
-
-/// Takes steps on every worker, from `first` until `step` names no next one. Clients are served in
-/// between. `new` makes the state that the steps of the worker with this number fill.
-async fn scan<S: Send + 'static, C: Copy + Send + Sync + 'static>(
-    context: &AdminContext,
-    first: C,
-    new: impl Fn(usize) -> S,
-    step: fn(&mut Engine, Millis, &mut S, C) -> Option<C>,
-) -> Result<Vec<S>, Refusal> {
-    let mut scans = Vec::new();
-    for (number, worker) in context.workers.iter().enumerate() {
-        let (mut state, mut next) = (new(number), Some(first));
-        scans.push(async move {
-            while let Some(from) = next {
-                (next, state) = on_worker(worker, move |engine, now, _| {
-                    (step(engine, now, &mut state, from), state)
-                })
-                .await?;
-            }
-            Ok(state)
-        });
-    }
-    try_join_all(scans).await
 }
 
 /// Checks that the cluster can remove one thing from the replicated state.

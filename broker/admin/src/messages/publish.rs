@@ -12,8 +12,9 @@ use broker_records::Actor;
 use broker_records::audit::cut;
 
 use super::content::{check_topic, packet, payload, qos};
-use super::{AdminContext, Refusal, audit, invalid, on_any_worker};
+use super::{AdminContext, Refusal, audit, invalid};
 use crate::route::{Answer, Body};
+use crate::workers::{any_worker, command};
 
 /// The Client Identifier that rules see.
 const PUBLISHER: &str = "$console";
@@ -58,7 +59,7 @@ async fn admit(context: &AdminContext, request: PublishRequest) -> Result<Messag
     if texts.chain(&request.content_type).any(|text| text.contains('\0')) {
         return Err(invalid("a property must not hold NUL"));
     }
-    let admitted = on_any_worker(context, move |engine, now, _| {
+    let admitted = command(any_worker(context)?, move |engine, now, _| {
         let pairs = request.user_properties.iter().map(|pair| (&*pair.name, &*pair.value));
         let pairs: Vec<_> = pairs.collect();
         let properties = PublishProperties {

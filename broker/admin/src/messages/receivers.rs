@@ -16,9 +16,10 @@ use super::content::{is_found, packet, qos};
 use super::groups::share_name;
 use super::page::{Page, Row};
 use super::subscriptions::Brokers;
-use super::{AdminContext, Refusal, invalid, scan};
+use super::{AdminContext, Refusal, invalid};
 use crate::paging::LIMIT_MAX;
 use crate::peers::{Question, everywhere};
+use crate::workers::scan;
 
 /// An admitted message. Its payload stays on the broker that was called.
 #[derive(Clone, Serialize, Deserialize)]
@@ -216,8 +217,8 @@ impl Question for Receivers {
     async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Found, Refusal> {
         let probe = Arc::new(self.probe(context)?);
         let new = |_| (Arc::clone(&probe), self.new_search(context));
-        let searches = scan(context, 0, new, |engine, now, (probe, search), from| {
-            engine.show_receivers(now, probe, from, &mut |one| search.visit(one))
+        let searches = scan(&context.workers, 0, new, |inspector, now, (probe, search), from| {
+            inspector.show_receivers(now, probe, from, &mut |one| search.visit(one))
         });
         Ok(self.merged(searches.await?.into_iter().map(|(_, search)| search.finish())))
     }

@@ -20,10 +20,11 @@ use serde::{Deserialize, Serialize};
 
 use super::content::{check_topic, is_found};
 use super::page::{Page, Row};
-use super::{AdminContext, Refusal, audit, check_removals, commit, on_worker, scan};
+use super::{AdminContext, Refusal, audit, check_removals, commit};
 use crate::paging::limit;
 use crate::peers::{Question, everywhere};
 use crate::route::{Answer, Body};
+use crate::workers::{command, scan};
 
 /// The pause between two looks at whether an engine's proposal is applied, and their number.
 const LOOK_PAUSE: Duration = Duration::from_millis(20);
@@ -123,8 +124,8 @@ impl Question for List {
     async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, Refusal> {
         let limit = limit(self.0.limit)?;
         let new = |_| Search::new(context, &self.0, limit);
-        let searches = scan(context, 0, new, |engine, _, search, from| {
-            engine.show_subscriptions(from, search)
+        let searches = scan(&context.workers, 0, new, |inspector, _, search, from| {
+            inspector.show_subscriptions(from, search)
         });
         Ok(Page::merged(limit, searches.await?.into_iter().map(|search| search.page.finish())))
     }
@@ -159,7 +160,7 @@ impl Question for Delete {
     async fn answer(self, context: &AdminContext, actor: &Actor) -> Result<bool, Refusal> {
         for worker in context.workers.iter() {
             let SubscriptionKey { client_id, filter } = self.0.clone();
-            let deleted = on_worker(worker, move |engine, now, _| {
+            let deleted = command(worker, move |engine, now, _| {
                 engine.delete_subscription(now, &client_id, &filter)
             });
             if deleted.await? {

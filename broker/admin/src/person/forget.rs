@@ -16,8 +16,9 @@ use broker_records::audit::{Erasure, Note, cut};
 use broker_records::{Actor, Owner};
 use futures::future::try_join_all;
 
-use super::{AdminContext, Answer, Body, Refusal, ask, checked, search};
-use broker_cluster::threads::{Clock, Inspect};
+use super::{AdminContext, Answer, Body, Refusal, checked, search};
+use crate::workers::command;
+use broker_cluster::threads::Clock;
 use broker_services::audit;
 
 pub(crate) async fn forget(
@@ -67,7 +68,8 @@ async fn erase(
             let Some(worker) = context.workers.get(number) else {
                 return Ok((!request.local_only).then_some(PersonStep::Pending));
             };
-            let next = ask(worker, |to| Inspect::Forget(Arc::clone(request), from, to)).await?;
+            let person = Arc::clone(request);
+            let next = command(worker, move |it, now, _| it.forget(now, &person, from)).await?;
             Ok(Some(search::next_in_memory(number, next)))
         }
         PersonStep::Pending => {

@@ -26,11 +26,11 @@ pub(super) use self::export::export;
 pub(super) use self::forget::forget;
 use super::AdminContext;
 use super::audit::audited_records;
-use super::clients::{ask, list_of};
+use super::clients::list_of;
 use super::refusal::Refusal;
 use super::route::{Answer, Body, Route, post};
+use crate::workers::inspect;
 use broker_cluster::records::facts_of;
-use broker_cluster::threads::Inspect;
 
 /// Most sessions of one user. With more, the description is refused.
 const SESSIONS_MAX: usize = 10_000;
@@ -133,12 +133,12 @@ async fn sessions_in_memory(
         let (username, limit) = (Some(request.username.clone()), ClientQuery::LIMIT_MAX);
         let mut query = ClientQuery { username, limit, ..ClientQuery::default() };
         loop {
-            let ClientList { clients, more } = list_of(worker, &query).await?;
+            let ClientList { clients, more } =
+                list_of(std::slice::from_ref(worker), &query).await?;
             query.after = clients.last().cloned();
             for client in clients {
-                let detail =
-                    ask(worker, |reply| Inspect::Describe(client.client_id, reply)).await?;
-                add(&mut sessions, detail)?;
+                let detail = inspect(worker, move |it, _, view| view.client(it, &client.client_id));
+                add(&mut sessions, detail.await?)?;
             }
             if more == 0 {
                 break;

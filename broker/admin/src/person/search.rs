@@ -12,8 +12,8 @@ use broker_core::streams::STREAMS_SHARD;
 use broker_core::types::Millis;
 use broker_process::blocking::spawn_blocking;
 
-use super::{AdminContext, Refusal, ask};
-use broker_cluster::threads::Inspect;
+use super::{AdminContext, Refusal};
+use crate::workers::inspect;
 
 /// A request starts no further step after this time, and answers with a cursor.
 pub(super) const PAGE_TIME: Duration = Duration::from_secs(1);
@@ -33,7 +33,8 @@ pub(super) async fn step(
     Ok(match step {
         PersonStep::Memory(number, from) => match context.workers.get(number) {
             Some(worker) => {
-                let (found, next) = ask(worker, |to| Inspect::MessagesOf(person, from, to)).await?;
+                let (found, next) =
+                    inspect(worker, move |it, _, _| it.messages_of(&person, from)).await?;
                 (found, Some(next_in_memory(number, next)))
             }
             None => (Found::new(), (!request.local_only).then_some(PersonStep::Pending)),

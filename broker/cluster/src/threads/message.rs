@@ -36,7 +36,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::admission::ConnectionPermit;
 use super::counters::{ListenerCounters, WorkerCounters};
-use super::inspect::Inspect;
+use super::inspect::EngineTask;
 
 /// Bound of the queue from all workers to the hub.
 pub const HUB_QUEUE_MESSAGES_MAX: usize = 8_192;
@@ -292,7 +292,7 @@ pub enum ToWorker {
     /// How scarce memory is: at each change, and at the end of each interval while it is.
     Pressure(Pressure),
     /// A question of the admin API about clients.
-    Inspect(Inspect),
+    Inspect(EngineTask),
     /// Tell every client (0x8B), flush, close, and end the thread.
     Stop,
 }

@@ -18,7 +18,7 @@ pub use clock::Clock;
 pub use control::{ControlOrder, ControlQueue, ControlRequest, UserAddresses};
 pub use counters::{ListenerCounters, ListenerReading, WorkerCounters, WorkerReading};
 pub use gate::{Gate, GateHandle, GateState};
-pub use inspect::{EngineTask, Inspect, Listing, ShownCertificate};
+pub use inspect::{CertificateBatch, EngineTask, ShownCertificate, WorkerView};
 pub use lease::Lease;
 pub use memory::{MemoryCounters, MemoryReading};
 pub use message::{

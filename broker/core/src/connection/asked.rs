@@ -31,8 +31,6 @@ pub(crate) struct Asked {
     /// By action.
     answers: [HashMap<Box<str>, (bool, Millis)>; Action::ALL.len()],
     bytes: usize,
-    /// The first packet of the input waits for an answer.
-    pub(crate) holds_packet: bool,
     /// A message for the client waits for an answer.
     holds_delivery: bool,
 }
@@ -57,21 +55,15 @@ impl Asked {
         (now <= *until).then_some(*is_allowed)
     }
 
-    /// Notes a question. `false`: one is open in this direction already.
-    pub(crate) const fn opens(&mut self, action: Action) -> bool {
-        !std::mem::replace(self.is_open(action), true)
-    }
-
-    const fn is_open(&mut self, action: Action) -> &mut bool {
-        match action {
-            Action::Receive => &mut self.holds_delivery,
-            _ => &mut self.holds_packet,
-        }
+    /// Records a request. Returns `false` if a delivery already waits for one. A blocked packet is not
+    /// retried before the response, so its request is always new.
+    pub(crate) fn opens(&mut self, action: Action) -> bool {
+        action != Action::Receive || !std::mem::replace(&mut self.holds_delivery, true)
     }
 
     /// Keeps the answers to a question, and closes it.
     pub(crate) fn learn(&mut self, now: Millis, action: Action, answers: Vec<TopicAnswer>) {
-        *self.is_open(action) = false;
+        self.holds_delivery &= action != Action::Receive;
         if self.bytes > BYTES_MAX {
             (self.answers, self.bytes) = Default::default();
         }

@@ -33,9 +33,7 @@ pub(crate) struct Hooked {
 
 #[derive(Debug, Default)]
 pub(crate) struct HookedClient {
-    /// Whether the first packet of the input waits for a ruling.
-    pub(crate) is_waiting: bool,
-    /// The rulings on that packet so far: one for a message, and one for each filter.
+    /// The rulings on the blocked packet so far: one for a message, and one for each filter.
     pub(crate) rulings: Vec<Ruling>,
     /// What the schemas have made of it.
     pub(crate) decision: Option<Box<Decision>>,

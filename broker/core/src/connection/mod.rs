@@ -6,6 +6,7 @@ mod hooked;
 mod origin;
 mod outbound_alias;
 mod output;
+mod pause;
 mod pending_ack;
 mod rate_limit;
 mod topic_alias;
@@ -20,6 +21,7 @@ pub(crate) use hooked::{Held, Hooked};
 pub use origin::{AuthProof, ConnectionOrigin};
 pub(crate) use outbound_alias::OutboundAliases;
 pub(crate) use output::{BufferPool, Output};
+pub(crate) use pause::{PauseReason, Pauses};
 pub(crate) use pending_ack::{AckKind, PendingAck, PendingAcks};
 pub use rate_limit::RateLimit;
 pub(crate) use rate_limit::least;
@@ -27,7 +29,7 @@ pub(crate) use topic_alias::TopicAliases;
 
 use crate::codec::ReasonCode;
 use crate::router::Message;
-use crate::session::SessionSlot;
+use crate::session::{Session, SessionSlot};
 use crate::slots::{RollingSums, Slots};
 use crate::tap::Taps;
 use crate::types::{ClientId, ConnectionId, Millis, ProtocolVersion};
@@ -143,7 +145,9 @@ pub(crate) struct Connection {
     pub(crate) output: Output,
     /// Whether it stands in the list of touched ones.
     pub(crate) is_touched: bool,
-    /// Whether packets wait in `input` although they are whole.
+    /// Adding a reason pauses the input before the next packet. `Engine::resume` removes one.
+    pub(crate) pauses: Pauses,
+    /// Whether a pause has taken effect: the driver has stopped reading, and expects `Effect::Resume`.
     pub(crate) is_paused: bool,
     /// A packet that has not arrived whole, or what arrived while paused.
     pub(crate) input: Vec<u8>,
@@ -165,10 +169,8 @@ pub(crate) struct Connection {
     /// Stamps of routes that the client may publish to, latest first.
     pub(crate) publish_rights: [u64; 2],
     pub(crate) rate_limit: Option<Box<RateLimit>>,
-    /// Input waits until then for the client's quota.
-    pub(crate) quota_at: Option<Millis>,
-    /// Input waits until memory is less scarce, or until the log has taken its messages for feeds.
-    pub(crate) is_pressed: bool,
+    /// When a pause for [`PauseReason::RateLimit`] ends.
+    pub(crate) rate_limited_until: Millis,
     /// Bytes published since memory is scarce, in the current interval.
     pub(crate) pressed_bytes: u32,
     pub(crate) certificate_name: Option<Arc<str>>,
@@ -200,6 +202,7 @@ impl Connection {
             session: None,
             output: Output::default(),
             is_touched: false,
+            pauses: Pauses::default(),
             is_paused: false,
             input: Vec::new(),
             last_received: now,
@@ -213,8 +216,7 @@ impl Connection {
             pending_acks: None,
             publish_rights: [0; 2],
             rate_limit: None,
-            quota_at: None,
-            is_pressed: false,
+            rate_limited_until: now,
             pressed_bytes: 0,
             certificate_name,
             certificate_valid_from,
@@ -323,6 +325,10 @@ impl Connections {
 
     pub(crate) fn at(&self, slot: ConnectionSlot) -> Option<&Connection> {
         self.slots.get(slot as usize)
+    }
+
+    pub(crate) fn of(&self, session: &Session) -> Option<&Connection> {
+        self.at(session.connection?)
     }
 
     pub(crate) fn at_mut(&mut self, slot: ConnectionSlot) -> Option<&mut Connection> {

@@ -8,22 +8,16 @@ use std::sync::Arc;
 
 use broker_policy::{Action, Authorizer, Grants};
 
-use super::reason::Fault;
 use super::{Effect, Engine};
-use crate::codec::ReasonCode;
 use crate::codec::packet::{Publish, Subscribe};
-use crate::connection::{Asked, Connection, ConnectionSlot, TopicAnswer, slot_of};
+use crate::connection::{Asked, Connection, ConnectionSlot, PauseReason, TopicAnswer, slot_of};
 use crate::engine::hooks::ruled_subscriptions;
 use crate::engine::parts::Deliveries;
+use crate::engine::receive::{Handled, Interrupt};
 use crate::engine::trace::Lost;
 use crate::hooks::Ruling;
 use crate::session::{Delivery, Session, SessionSlot};
 use crate::types::{ConnectionId, Millis};
-
-/// Ends the handling of a packet that [waits](Engine::holds_packet). No client is told of it.
-pub(super) fn unanswered() -> Fault {
-    ReasonCode::ServerBusy.into()
-}
 
 impl Engine {
     /// The client's source decides about the topics that no rule allows: by these `grants`, or else
@@ -40,12 +34,6 @@ impl Engine {
         let will = self.connections.get(connection)?.stage.pending()?.will.as_ref()?;
         let topic = will.message.topic();
         Some(self.config.rewritten_topic(topic).unwrap_or_else(|| topic.to_owned()))
-    }
-
-    /// Whether a packet of the connection waits for [`answered`](Self::answered).
-    pub(super) fn awaits_answer(&self, connection: ConnectionId) -> bool {
-        let connection = self.connections.get(connection).filter(|state| state.is_open());
-        connection.and_then(|state| state.asked.as_ref()).is_some_and(|asked| asked.holds_packet)
     }
 
     /// Answers [`Effect::Ask`], for each of its topics. What has waited goes on.
@@ -68,7 +56,7 @@ impl Engine {
                 self.pump(now, session);
                 self.read_at_once(now, session);
             }
-            _ => self.handle_held(now, id),
+            _ => self.resume(now, id, PauseReason::Authorisation),
         }
     }
 
@@ -85,9 +73,6 @@ impl Engine {
     }
 
     /// Makes sure that each filter has an answer.
-    ///
-    /// # Errors
-    /// [`unanswered`].
     #[cold]
     pub(super) fn ask_about_filters(
         &mut self,
@@ -96,7 +81,7 @@ impl Engine {
         slot: SessionSlot,
         subscribe: &Subscribe<'_>,
         rulings: &[Ruling],
-    ) -> Result<(), Fault> {
+    ) -> Handled {
         let Some(session) = self.sessions.get(slot) else { return Ok(()) };
         let (client, listener) = (&session.authorizer, self.listeners().options_of(slot_of(id)));
         let topics: Vec<Box<str>> = ruled_subscriptions(subscribe, rulings)
@@ -115,9 +100,8 @@ impl Engine {
             return Ok(());
         }
         // All of them, because an answer that holds now may have ended when the others come.
-        asked.holds_packet = true;
         self.effects.push(Effect::Ask { connection: id, action: Action::Subscribe, topics });
-        Err(unanswered())
+        Err(Interrupt::Blocked(PauseReason::Authorisation))
     }
 }
 

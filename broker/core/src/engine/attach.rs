@@ -299,7 +299,7 @@ impl Engine {
             self.arm_connection(id, now.plus(u64::from(keep_alive) * 1500));
         }
         self.pump(now, session);
-        self.resume(now, id);
+        self.try_resume(now, id);
     }
 }
 

@@ -7,10 +7,8 @@ use super::close::WillFate;
 use super::reason::Fault;
 use crate::bans::Bans;
 use crate::connection::{Connection, ConnectionSlot, Identity};
+use crate::scan::BATCH_BUDGET;
 use crate::types::{ClientId, ConnectionId, Millis};
-
-/// Connections looked at in one portion: a fraction of a millisecond.
-const PORTION: usize = 512;
 
 impl Engine {
     /// A user name counts only once it is proved, so that a stranger learns nothing of it.
@@ -37,15 +35,13 @@ impl Engine {
         if !self.bans.are_those_of(&self.policy) {
             self.bans = Bans::of(&self.policy);
             let slots = self.connections.slot_count();
-            self.slots_to_sweep = if self.bans.any_holds(now) { slots } else { 0 };
+            self.ban_scan = self.ban_scan.restart(if self.bans.any_holds(now) { slots } else { 0 });
         }
     }
 
     /// Looks at some more connections; `false` when all are done.
     pub(super) fn continue_bans(&mut self, now: Millis) -> bool {
-        let end = self.slots_to_sweep;
-        self.slots_to_sweep = end.saturating_sub(PORTION);
-        for slot in self.slots_to_sweep..end {
+        self.ban_scan = self.ban_scan.advance(BATCH_BUDGET, |slot| {
             match self.ban_of(now, slot as ConnectionSlot) {
                 Some((id, fault @ Fault::Banned { is_in: true, .. })) => {
                     self.close(now, id, Some(fault), WillFate::Dropped);
@@ -53,8 +49,9 @@ impl Engine {
                 Some((id, fault)) => self.refuse_connect(now, id, fault),
                 None => {}
             }
-        }
-        self.slots_to_sweep > 0
+            0
+        });
+        self.ban_scan.cursor().is_some()
     }
 
     fn ban_of(&self, now: Millis, slot: ConnectionSlot) -> Option<(ConnectionId, Fault)> {
@@ -65,6 +62,6 @@ impl Engine {
             None => connection.stage.pending()?.identity.as_ref(),
         };
         let id = connection.id;
-        Some((id, self.check_bans(now, id, self.client_id_of(id)?, identity).err()?))
+        Some((id, self.check_bans(now, id, self.inspect().client_id_of(id)?, identity).err()?))
     }
 }

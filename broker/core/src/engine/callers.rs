@@ -64,7 +64,7 @@ impl Engine {
             (connection.session, connection.stage) = (Some(slot), Stage::Open);
         }
         self.deliveries().send_connack(id, slot, &pending, 0);
-        self.resume(now, id);
+        self.try_resume(now, id);
     }
 
     /// A caller's user, which is the same for all its logins, and its quotas. The driver meters

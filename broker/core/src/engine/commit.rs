@@ -32,7 +32,7 @@ impl Engine {
             acks.settle(proposal, failure);
         }
         self.deliveries().send_due_acks(id);
-        self.resume(now, id);
+        self.try_resume(now, id);
     }
 }
 

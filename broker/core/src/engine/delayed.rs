@@ -23,7 +23,7 @@ use crate::engine::trace::Source;
 use crate::person::{has_topic, is_user};
 use crate::router::{Author, Message};
 use crate::session::SessionSlot;
-use crate::survey::{DELAYED_STEP, DelayedKey, HeldMessage};
+use crate::survey::DelayedKey;
 use crate::types::{ClientId, Millis, QoS};
 
 /// How these topics begin.
@@ -57,16 +57,16 @@ impl DelayedLimits {
 /// The messages that are held, by their time and in their order.
 #[derive(Debug, Default)]
 pub(super) struct Delayed {
-    messages: BTreeMap<DelayedKey, Held>,
+    pub(super) messages: BTreeMap<DelayedKey, Held>,
     count: u64,
 }
 
 #[derive(Debug)]
-struct Held {
+pub(super) struct Held {
     /// Under its real topic.
-    message: Message,
-    client_id: ClientId,
-    username: Option<Arc<str>>,
+    pub(super) message: Message,
+    pub(super) client_id: ClientId,
+    pub(super) username: Option<Arc<str>>,
 }
 
 impl Held {
@@ -169,26 +169,6 @@ impl Engine {
         let limits = self.config.delayed;
         self.delayed.messages.len() < limits.messages_max
             && self.counters.delayed_bytes + bytes <= limits.bytes_max as u64
-    }
-
-    /// Shows some delayed messages from `first` on, and returns the key of the next one.
-    pub fn show_delayed(
-        &self,
-        first: DelayedKey,
-        visit: &mut impl FnMut(HeldMessage<'_>),
-    ) -> Option<DelayedKey> {
-        let mut rest = self.delayed.messages.range(first..);
-        for (key, Held { message, client_id, username }) in rest.by_ref().take(DELAYED_STEP) {
-            let (client_id, username) = (client_id.as_str(), username.as_deref());
-            visit(HeldMessage { key: *key, message, client_id, username });
-        }
-        rest.next().map(|(key, _)| *key)
-    }
-
-    /// One delayed message.
-    #[must_use]
-    pub fn delayed_message(&self, key: DelayedKey) -> Option<&Message> {
-        self.delayed.messages.get(&key).map(|held| &held.message)
     }
 
     /// Takes a delayed message out, so that it is never published.

@@ -6,7 +6,7 @@ use super::frames::{AliasedTopic, Encoding, append_aliased, append_own, mount_by
 use super::outgoing::{Outgoing, Sent};
 use super::output::AckPacket;
 use super::sys::is_of_broker;
-use super::{DropReason, Effect, Engine, EngineConfig, Profile};
+use super::{Counters, DropReason, Effect, Engine, EngineConfig, Profile};
 use crate::codec::packet::Publish;
 use crate::codec::{PublishHeader, ReasonCode, ReceiverProperties};
 use crate::connection::{ConnectionSlot, Outlet};
@@ -14,7 +14,7 @@ use crate::durable_sessions::Loss;
 use crate::engine::parts::{Deliveries, Outputs};
 use crate::engine::trace::Lost;
 use crate::router::Target;
-use crate::session::{Delivery, QueueLimits, Resend, SessionSlot, Sessions, Since};
+use crate::session::{Delivery, QueueLimits, Resend, Session, SessionSlot, Sessions, Since};
 use crate::types::{Millis, PacketId, QoS, SubscriptionId};
 
 pub(super) fn queue_limits(config: &EngineConfig) -> QueueLimits {
@@ -156,7 +156,7 @@ impl Deliveries<'_> {
             false => None,
         };
         if let Some(kept) = &delivery
-            && !self.may_keep(target.session, kept.message.bytes())
+            && !self.config.may_keep(self.counters, session, kept.message.bytes())
         {
             self.enqueue(now, target.session, outgoing.publish, delivery);
             return;
@@ -188,27 +188,6 @@ impl Deliveries<'_> {
         }
     }
 
-    /// Whether a message that is sent now may be kept until it is acknowledged: within the limits
-    /// of its session and of the engine.
-    pub(super) fn may_keep(&self, slot: SessionSlot, bytes: usize) -> bool {
-        self.has_room_in_total(bytes)
-            && self.sessions.get(slot).is_some_and(|session| {
-                session.in_flight.keeps(bytes, self.config.in_flight_bytes())
-            })
-    }
-
-    /// Whether all sessions together may hold so many more bytes.
-    const fn has_room_in_total(&self, bytes: usize) -> bool {
-        let held = self.counters.queued_bytes + self.counters.in_flight_bytes;
-        held + bytes as u64 <= self.config.queued_bytes_share
-    }
-
-    /// Whether all queues together may hold one more message, of so many bytes.
-    pub(super) const fn may_queue_in_total(&self, bytes: usize) -> bool {
-        self.has_room_in_total(bytes)
-            && self.counters.queued_messages < self.config.queued_messages_share
-    }
-
     /// Brings the engine's total up to date with what a session keeps in flight.
     pub(super) fn count_in_flight(&mut self, slot: SessionSlot) {
         let Some(session) = self.sessions.get_mut(slot) else { return };
@@ -225,7 +204,7 @@ impl Deliveries<'_> {
         delivery: Option<Delivery>,
     ) {
         let Some(delivery) = delivery else { return };
-        let has_room = self.may_queue_in_total(delivery.message.bytes());
+        let has_room = self.config.may_queue_in_total(self.counters, delivery.message.bytes());
         let Some(session) = self.sessions.get_mut(slot) else { return };
         let limits = queue_limits(self.config);
         let bytes = delivery.message.bytes() as u64;
@@ -440,5 +419,25 @@ impl Sessions {
         {
             session.is_recheck_due = false;
         }
+    }
+}
+
+impl EngineConfig {
+    /// Whether a message that is sent now may be kept until it is acknowledged: within the limits
+    /// of its session and of the engine.
+    pub(super) fn may_keep(&self, totals: &Counters, session: &Session, bytes: usize) -> bool {
+        self.has_room_in_total(totals, bytes)
+            && session.in_flight.keeps(bytes, self.in_flight_bytes())
+    }
+
+    /// Whether all sessions together may hold so many more bytes.
+    const fn has_room_in_total(&self, totals: &Counters, bytes: usize) -> bool {
+        let held = totals.queued_bytes + totals.in_flight_bytes;
+        held + bytes as u64 <= self.queued_bytes_share
+    }
+
+    /// Whether all queues together may hold one more message, of so many bytes.
+    pub(super) const fn may_queue_in_total(&self, totals: &Counters, bytes: usize) -> bool {
+        self.has_room_in_total(totals, bytes) && totals.queued_messages < self.queued_messages_share
     }
 }

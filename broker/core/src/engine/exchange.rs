@@ -116,7 +116,7 @@ impl Engine {
         match outcome {
             ExchangeOutcome::Continue { data } => {
                 self.send_auth(now, connection, ReasonCode::ContinueAuthentication, &data);
-                self.resume(now, connection);
+                self.try_resume(now, connection);
             }
             ExchangeOutcome::Proved { username, data } if is_open => {
                 self.reauthenticated(now, connection, &username, &data);

@@ -6,7 +6,7 @@
 //!
 //! | modules | job |
 //! |---|---|
-//! | `receive` | splits input into packets |
+//! | `receive` | splits input into packets, and pauses and resumes connections |
 //! | `connect`, `exchange`, `assigned_id` | handle CONNECT and authentication |
 //! | `callers` | serves the clients that stand for HTTP connections |
 //! | `attach`, `connack`, `close` | attach a session to a connection, and detach it |
@@ -25,12 +25,12 @@
 //! | `reason`, `sys` | provide Reason Strings and `$SYS` topics |
 //! | `events` | tells rules of connections, Subscriptions and dropped messages |
 //! | `timeline`, `bans` | remember why connections began and ended; refuse banned clients |
-//! | `inspect` | lists, describes and disconnects clients for an administrator |
+//! | `inspector`, `admin` | serve the admin API: read-only queries, and commands |
 //! | `trace` | tells taps of packets, messages and drops |
-//! | `survey`, `trial` | list Subscriptions, and explain a message without sending it |
 //! | `topics`, `listener` | apply topic rewrites, automatic Subscriptions and listener options |
 
 mod ack;
+mod admin;
 mod asked;
 mod assigned_id;
 mod attach;
@@ -53,14 +53,13 @@ mod frames;
 mod gate;
 mod handover;
 mod hooks;
-mod inspect;
+mod inspector;
 mod listener;
 mod moves;
 mod newcomers;
 mod outgoing;
 mod output;
 mod parts;
-mod person;
 mod policy;
 mod pressure;
 mod publish;
@@ -75,7 +74,6 @@ mod retained;
 mod shared;
 mod streams;
 mod subscribe;
-mod survey;
 mod sys;
 mod take_over;
 mod timeline;
@@ -83,7 +81,6 @@ mod timeout;
 mod timers;
 mod topics;
 mod trace;
-mod trial;
 
 #[cfg(test)]
 mod tests;
@@ -104,13 +101,12 @@ pub use effect::*;
 pub use events::LOOP_GUARD_PROPERTY;
 pub(crate) use events::failure_event;
 pub use forwarding::FORWARD_BATCH_BYTES_MAX;
-pub use inspect::ConnectionNames;
+pub use inspector::{Admission, Inspector, Obstacle};
 pub use moves::MoveStep;
 pub use rate::ListenerRates;
 pub use sys::SysValue;
 pub use timeline::Applicant;
 pub use topics::AutoSubscription;
-pub use trial::{Admission, Obstacle};
 
 use crate::connection::Connections;
 pub use crate::connection::{AuthProof, ConnectionOrigin, RateLimit, TopicAnswer};
@@ -118,6 +114,7 @@ use crate::interest::{Destination, FilterTable, InterestChange, InterestSeq, Rem
 use crate::retained::RetainedSource;
 pub use crate::router::{AcknowledgeWhen, DurabilityRule};
 use crate::router::{DurabilityRules, MemberHolder, Router};
+use crate::scan::Scan;
 use crate::session::Sessions;
 use crate::types::{Claim, ClientId, ConnectionId, Millis, ProposalId};
 
@@ -154,15 +151,15 @@ pub struct Engine {
     /// Sessions that still need a check against the latest policy.
     unchecked: policy::Unchecked,
     bans: crate::bans::Bans,
-    /// The connections below this slot still need a check against the latest bans.
-    slots_to_sweep: usize,
+    /// Checks the connections against the latest bans.
+    ban_scan: Scan,
     timeline: crate::timeline::Timeline,
     /// The connection that waits for the answer to its command, and whether it is kicked afterwards.
     spared: Option<(ConnectionId, bool)>,
     /// The Server Reference that clients get during a drain.
     drain_reference: Option<Arc<str>>,
-    /// The slot of the connection that a move looks at next.
-    move_cursor: usize,
+    /// Selects clients to move to other brokers.
+    move_scan: Scan,
     /// Access to the durable sessions in the replicated state.
     durable: durable::DurablePart,
     readers: streams::Readers,
@@ -193,11 +190,11 @@ impl Engine {
             pressure: pressure::PressureState::default(),
             unchecked: policy::Unchecked::new(),
             bans: crate::bans::Bans::of(&policy),
-            slots_to_sweep: 0,
+            ban_scan: Scan::default(),
             timeline: crate::timeline::Timeline::new(config.seed, config.worker),
             spared: None,
             drain_reference: None,
-            move_cursor: 0,
+            move_scan: Scan::default(),
             handovers: handover::Handovers::new(&config),
             newcomers: newcomers::Newcomers::default(),
             config,
@@ -286,6 +283,12 @@ impl Engine {
     #[must_use]
     pub const fn policy(&self) -> &Arc<Policy> {
         &self.policy
+    }
+
+    /// A read-only view for admin queries.
+    #[must_use]
+    pub const fn inspect(&self) -> Inspector<'_> {
+        Inspector(self)
     }
 
     /// The engine's counters and gauges.

@@ -3,8 +3,8 @@
 use super::Engine;
 use super::reason::Fault;
 use crate::connection::Connection;
+use crate::scan::BATCH_BUDGET;
 use crate::session::Session;
-use crate::session::inspect::PORTION;
 use crate::types::{Millis, QoS};
 
 /// A session that lasts this long without its client is taken to outlive a move.
@@ -28,16 +28,16 @@ impl Engine {
     /// Clients that could miss an acknowledged message stay, unless `is_forced`.
     pub fn move_some(&mut self, now: Millis, clients_max: usize, is_forced: bool) -> MoveStep {
         let mut step = MoveStep { moved: 0, looked: 0, places: self.connections.slot_count() };
-        while step.moved < clients_max && step.looked < step.places.min(PORTION) {
-            let slot = self.move_cursor % step.places;
-            self.move_cursor = slot + 1;
+        let budget = if clients_max == 0 { 0 } else { BATCH_BUDGET };
+        self.move_scan = self.move_scan.restart(step.places).advance(budget, |slot| {
             step.looked += 1;
             let found = slot.try_into().ok().and_then(|slot| self.connections.at(slot));
             if let Some(connection) = found.filter(|found| self.may_move(found, is_forced)) {
                 self.fail(now, connection.id, Fault::Moved);
                 step.moved += 1;
             }
-        }
+            if step.moved < clients_max { 0 } else { budget }
+        });
         step
     }
 

@@ -60,7 +60,7 @@ impl Engine {
             self.pump(now, slot);
         }
         if is_paused {
-            self.resume(now, connection);
+            self.try_resume(now, connection);
         }
     }
 }

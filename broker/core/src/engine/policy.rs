@@ -14,11 +14,9 @@ use super::close::WillFate;
 use super::connect::recheck;
 use super::reason::Fault;
 use crate::codec::ReasonCode;
+use crate::scan::{BATCH_BUDGET, Scan};
 use crate::session::SessionSlot;
 use crate::types::{ConnectionId, Millis};
-
-/// Sessions and Subscriptions looked at in one portion: a fraction of a millisecond.
-const PORTION: usize = 512;
 
 /// Sessions that are still to be looked at, with their serial numbers.
 pub(super) type Unchecked = Vec<(SessionSlot, u32)>;
@@ -107,16 +105,15 @@ impl Engine {
             return true;
         }
         let policy = Arc::clone(&self.policy);
-        let mut left = PORTION;
-        while left > 0 {
-            let Some((slot, serial)) = self.unchecked.pop() else { return false };
+        let scan = Scan::new(0..self.unchecked.len()).advance(BATCH_BUDGET, |_| {
+            let Some((slot, serial)) = self.unchecked.pop() else { return 0 };
             let session = self.sessions.get(slot).filter(|session| session.serial == serial);
-            let Some(session) = session else { continue };
-            left = left.saturating_sub(1 + session.subscriptions.len());
+            let Some(work) = session.map(|session| session.subscriptions.len()) else { return 0 };
             // Of users whose records have changed there is none here.
             self.look_again(now, slot, &policy);
-        }
-        !self.unchecked.is_empty()
+            work
+        });
+        scan.cursor().is_some()
     }
 
     /// Ends what the session has lost the right to: itself, its connection, or Subscriptions.

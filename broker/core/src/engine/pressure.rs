@@ -2,6 +2,7 @@
 
 use super::Engine;
 use crate::codec::packet::Packet;
+use crate::connection::PauseReason;
 use crate::memory_budget::Pressure;
 use crate::types::{ConnectionId, Millis};
 
@@ -59,7 +60,7 @@ impl Engine {
             let Some(connection) = self.connections.get_mut(id) else { continue };
             let published = std::mem::take(&mut connection.pressed_bytes);
             if u64::from(published) >= average && !connection.is_closing() {
-                connection.is_pressed = true;
+                connection.pauses.insert(PauseReason::MemoryPressure);
                 self.pressure.pressed.push(id);
                 self.counters.pressure_pauses += 1;
             }
@@ -73,17 +74,7 @@ impl Engine {
             }
         }
         for id in std::mem::take(&mut self.pressure.pressed) {
-            self.read_again(now, id);
+            self.resume(now, id, PauseReason::MemoryPressure);
         }
-    }
-
-    /// Ends the pause of a publisher.
-    pub(super) fn read_again(&mut self, now: Millis, id: ConnectionId) {
-        if let Some(connection) = self.connections.get_mut(id) {
-            connection.is_pressed = false;
-            // It was not read, so its silence says nothing.
-            connection.last_received = now;
-        }
-        self.resume(now, id);
     }
 }

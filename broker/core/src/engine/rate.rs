@@ -5,7 +5,7 @@ use broker_policy::{Policy, Quotas};
 
 use super::{Engine, EngineConfig};
 use crate::codec::packet::Packet;
-use crate::connection::{Connection, RateLimit, least};
+use crate::connection::{Connection, PauseReason, RateLimit, least};
 use crate::session::SessionSlot;
 use crate::types::{ConnectionId, Millis};
 
@@ -37,7 +37,8 @@ impl Engine {
         let all = listener.and_then(Option::as_mut).map_or(now, |limit| limit.charge(now, bytes));
         let at = own.max(all);
         if at > now {
-            connection.quota_at = Some(at);
+            connection.pauses.insert(PauseReason::RateLimit);
+            connection.rate_limited_until = at;
             self.counters.quota_pauses += 1;
             self.arm_connection(id, at);
         }

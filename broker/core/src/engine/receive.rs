@@ -1,16 +1,37 @@
 //! Bytes from clients: cutting them into packets, each to its handler.
+//!
+//! Input is buffered while a connection has any [`PauseReason`]. A packet whose handler is
+//! [blocked](Interrupt::Blocked) stays at the front of that buffer, so packets take effect in order.
 
 use super::close::WillFate;
 use super::reason::{self, Fault};
 use super::{Engine, EngineConfig, Intake, Profile};
 use crate::codec::packet::{Disconnect, Packet};
 use crate::codec::{DecodeLimits, Decoded, Decoder, ReasonCode, Sender, decode};
-use crate::connection::{Connection, Connections, ExchangeStep, Stage, slot_of};
+use crate::connection::{Connection, ExchangeStep, PauseReason, Stage, slot_of};
 use crate::types::{ConnectionId, Millis};
 
 /// Acknowledgements that may wait for a commit before the client's input is paused. In 5.0 the
 /// Receive Maximum is the limit; 3.1.1 has none.
 const PENDING_ACKS_MAX: usize = 1024;
+
+/// The result of a packet handler. `Ok` means that the handler is done.
+pub(super) type Handled<T = ()> = Result<T, Interrupt>;
+
+/// Why a packet handler did not finish.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Interrupt {
+    /// The connection is paused, and [`Engine::resume`] with this reason retries the packet.
+    Blocked(PauseReason),
+    /// The connection is closed.
+    Fault(Fault),
+}
+
+impl<F: Into<Fault>> From<F> for Interrupt {
+    fn from(fault: F) -> Self {
+        Self::Fault(fault.into())
+    }
+}
 
 impl Engine {
     /// Bytes have arrived. A partial packet at their end is kept.
@@ -23,10 +44,13 @@ impl Engine {
         self.counters.bytes_received += bytes.len() as u64;
         if state.input.is_empty() && !state.is_paused {
             let used = self.process(now, connection, bytes);
-            self.connections.keep(connection, &bytes[used..]);
+            if used < bytes.len() {
+                // An exact allocation: a client that stalls in mid-packet must not hold more memory.
+                self.buffer_input(connection, bytes[used..].to_vec());
+            }
         } else {
             state.input.extend_from_slice(bytes);
-            self.process_kept(now, connection);
+            self.process_buffered(now, connection);
         }
         match self.connections.get(connection) {
             Some(state) if state.is_paused && !state.is_closing() => Intake::Paused,
@@ -34,96 +58,108 @@ impl Engine {
         }
     }
 
-    /// Goes on with a paused connection if nothing holds it up any more.
-    pub(super) fn resume(&mut self, now: Millis, id: ConnectionId) {
-        let Some(connection) = self.connections.get(id) else { return };
-        if !connection.is_paused || self.config.is_held_up(connection) || self.holds_packet(id) {
-            return;
+    /// Whether a packet of this connection waits for authorisation, validation or the Raft log.
+    #[must_use]
+    pub fn is_blocked(&self, id: ConnectionId) -> bool {
+        self.connections.get(id).is_some_and(|it| it.is_open() && it.pauses.blocks_packet())
+    }
+
+    /// Removes one pause reason and retries the packet that it blocked. Other reasons stay in effect.
+    pub(super) fn resume(&mut self, now: Millis, id: ConnectionId, reason: PauseReason) {
+        let was_blocked = self.is_blocked(id);
+        let Some(connection) = self.connections.get_mut(id) else { return };
+        connection.pauses.remove(reason);
+        // The pause does not count towards the Keep Alive.
+        connection.last_received = now;
+        if was_blocked && !connection.pauses.blocks_packet() {
+            self.retry_blocked(now, id);
         }
-        if let Some(connection) = self.connections.get_mut(id) {
+        self.try_resume(now, id);
+    }
+
+    /// Processes a paused connection's input, unless it [must stay paused](EngineConfig::must_pause).
+    pub(super) fn try_resume(&mut self, now: Millis, id: ConnectionId) {
+        let Some(connection) = self.connections.get_mut(id) else { return };
+        if connection.is_paused && !self.config.must_pause(connection) {
             connection.is_paused = false;
-        }
-        self.process_kept(now, id);
-        if let Some(connection) = self.connections.get(id)
-            && !connection.is_paused
-            && !connection.is_closing()
-        {
-            self.effects.push(super::Effect::Resume { connection: id });
+            self.process_buffered(now, id);
+            if self.connections.get(id).is_some_and(|it| !it.is_paused && !it.is_closing()) {
+                self.effects.push(super::Effect::Resume { connection: id });
+            }
         }
     }
 
-    /// Handles the packet that has waited for an answer or a turn, and goes on. Its quota is paid already.
-    pub(super) fn handle_held(&mut self, now: Millis, id: ConnectionId) {
+    /// Handles the first buffered packet again. It is already traced and charged to the rate limits.
+    fn retry_blocked(&mut self, now: Millis, id: ConnectionId) {
         let Some(connection) = self.connections.get_mut(id) else { return };
         let (mut input, version) = (std::mem::take(&mut connection.input), connection.version);
+        // The handler must not resume the connection while its buffer is taken out.
         connection.is_paused = false;
         let limits = self.config.decode_limits(connection);
-        let mut used = 0;
         if let Ok(Decoded::Packet { packet, consumed }) = decode(&input, Some(version), &limits) {
             self.gating.has_waited = true;
             let handled = self.handle(now, id, &packet);
             self.gating.has_waited = false;
-            match handled {
-                Ok(()) => {
-                    used = consumed;
-                    self.forget_rulings(id);
-                }
-                Err(_) if self.holds_packet(id) => {}
-                Err(fault) => self.fail(now, id, fault),
+            if let Err(interrupt) = handled {
+                self.interrupt(now, id, interrupt);
+            } else {
+                input.drain(..consumed);
+                self.forget_rulings(id);
             }
         }
-        input.drain(..used);
         if let Some(connection) = self.connections.get_mut(id).filter(|state| state.is_open()) {
-            connection.input = input;
-            connection.is_paused = true;
-            self.resume(now, id);
+            (connection.input, connection.is_paused) = (input, true);
         }
     }
 
-    /// Processes what is kept, as far as it goes.
-    fn process_kept(&mut self, now: Millis, id: ConnectionId) {
+    #[cold]
+    fn interrupt(&mut self, now: Millis, id: ConnectionId, interrupt: Interrupt) {
         let Some(connection) = self.connections.get_mut(id) else { return };
-        if connection.is_paused {
-            return;
+        match interrupt {
+            Interrupt::Blocked(reason) => connection.pauses.insert(reason),
+            Interrupt::Fault(fault) => self.fail(now, id, fault),
         }
-        let mut input = std::mem::take(&mut connection.input);
-        let used = self.process(now, id, &input);
-        input.drain(..used);
-        if let Some(connection) = self.connections.get_mut(id)
-            && !connection.is_closing()
-            && !input.is_empty()
-        {
+    }
+
+    fn process_buffered(&mut self, now: Millis, id: ConnectionId) {
+        let Some(state) = self.connections.get_mut(id).filter(|it| !it.is_paused) else { return };
+        let mut input = std::mem::take(&mut state.input);
+        input.drain(..self.process(now, id, &input));
+        if !input.is_empty() {
+            self.buffer_input(id, input);
+        }
+    }
+
+    fn buffer_input(&mut self, id: ConnectionId, input: Vec<u8>) {
+        if let Some(connection) = self.connections.get_mut(id).filter(|it| !it.is_closing()) {
             connection.input = input;
         }
     }
 
-    /// Handles whole packets from the front of `bytes` until they end or something holds the
-    /// connection up. Gives how many bytes are done with.
+    /// Handles complete packets until the connection pauses or closes. Returns the bytes consumed.
     fn process(&mut self, now: Millis, id: ConnectionId, bytes: &[u8]) -> usize {
         let (mut at, mut decoder) = (0, Decoder::default());
-        while let Some(connection) = self.connections.get(id) {
-            if connection.is_closing() || at == bytes.len() {
-                break;
-            }
-            if self.config.is_held_up(connection) {
-                self.connections.pause(id);
+        while let Some(connection) = self.connections.get_mut(id)
+            && !connection.is_closing()
+        {
+            if self.config.must_pause(connection) {
+                connection.is_paused = true;
                 return at;
+            }
+            if at == bytes.len() {
+                break;
             }
             let is_connected = !matches!(connection.stage, Stage::AwaitConnect);
             let version = is_connected.then_some(connection.version);
             match decoder.decode(&bytes[at..], version, &self.config.decode_limits(connection)) {
                 Ok(Decoded::Incomplete { .. }) => return at,
                 Ok(Decoded::Packet { ref packet, consumed }) => {
-                    at += consumed;
                     self.outputs().tap(|tap| tap.received(id, packet));
                     self.charge_quota(now, id, packet, consumed);
                     self.press(id, packet, consumed);
-                    if let Err(fault) = self.handle(now, id, packet) {
-                        if self.holds_packet(id) {
-                            self.connections.pause(id);
-                            return at - consumed;
-                        }
-                        self.fail(now, id, fault);
+                    match self.handle(now, id, packet) {
+                        Ok(()) => at += consumed,
+                        Err(interrupt) => self.interrupt(now, id, interrupt),
                     }
                 }
                 Err(error) if is_connected => {
@@ -133,43 +169,27 @@ impl Engine {
                 Err(error) => self.refuse_connect_bytes(now, id, &bytes[at..], &error),
             }
         }
-        if let Some(connection) = self.connections.get(id)
-            && self.config.is_held_up(connection)
-        {
-            self.connections.pause(id);
-        }
         bytes.len()
     }
 
-    /// An error is the reason to disconnect the client.
     #[inline(always)]
-    fn handle(&mut self, now: Millis, id: ConnectionId, packet: &Packet<'_>) -> Result<(), Fault> {
+    fn handle(&mut self, now: Millis, id: ConnectionId, packet: &Packet<'_>) -> Handled {
         match packet {
             // It is refused where it finds no session.
-            Packet::Publish(publish) => self.handle_publish(now, id, publish),
-            _ if self.connections.is_exchanging(id) => {
-                self.handle_in_exchange(now, id, packet);
-                Ok(())
-            }
-            Packet::PubAck(ack) => self.handle_puback(now, slot_of(id), ack),
-            Packet::PubRec(ack) => self.handle_pubrec(now, slot_of(id), ack),
-            Packet::PubRel(ack) => {
-                self.proposals().handle_pubrel(slot_of(id), ack);
-                Ok(())
-            }
-            Packet::PubComp(ack) => self.handle_pubcomp(now, slot_of(id), ack),
-            _ => self.handle_rarer(now, id, packet),
+            Packet::Publish(publish) => self.handle_publish(now, id, publish)?,
+            _ if self.connections.is_exchanging(id) => self.handle_in_exchange(now, id, packet),
+            Packet::PubAck(ack) => self.handle_puback(now, slot_of(id), ack)?,
+            Packet::PubRec(ack) => self.handle_pubrec(now, slot_of(id), ack)?,
+            Packet::PubRel(ack) => self.proposals().handle_pubrel(slot_of(id), ack),
+            Packet::PubComp(ack) => self.handle_pubcomp(now, slot_of(id), ack)?,
+            _ => self.handle_rarer(now, id, packet)?,
         }
+        Ok(())
     }
 
     /// The packets that carry no message. They stay out of the loop over packets, which they would slow down.
     #[inline(never)]
-    fn handle_rarer(
-        &mut self,
-        now: Millis,
-        id: ConnectionId,
-        packet: &Packet<'_>,
-    ) -> Result<(), Fault> {
+    fn handle_rarer(&mut self, now: Millis, id: ConnectionId, packet: &Packet<'_>) -> Handled {
         match packet {
             Packet::Connect(connect) => self.handle_connect(now, id, connect),
             Packet::Subscribe(subscribe) => self.handle_subscribe(now, id, subscribe)?,
@@ -211,25 +231,6 @@ impl Engine {
     }
 }
 
-impl Connections {
-    /// Keeps bytes for later, in a buffer of their size: whoever sends half a packet and falls
-    /// silent is to hold no more than that.
-    fn keep(&mut self, id: ConnectionId, bytes: &[u8]) {
-        if let Some(connection) = self.get_mut(id)
-            && !connection.is_closing()
-            && !bytes.is_empty()
-        {
-            connection.input = bytes.to_vec();
-        }
-    }
-
-    fn pause(&mut self, id: ConnectionId) {
-        if let Some(connection) = self.get_mut(id) {
-            connection.is_paused = true;
-        }
-    }
-}
-
 impl EngineConfig {
     fn decode_limits(&self, connection: &Connection) -> DecodeLimits {
         DecodeLimits {
@@ -241,9 +242,11 @@ impl EngineConfig {
         }
     }
 
-    /// Whether further packets must wait: for an answer of the driver, or for the client to read.
-    fn is_held_up(&self, connection: &Connection) -> bool {
+    /// Whether input must wait: for a pause reason, for the handshake, or for a full queue to drain.
+    /// Queue lengths are read here, so that delivering a message never has to update the reasons.
+    fn must_pause(&self, connection: &Connection) -> bool {
         match connection.stage {
+            _ if !connection.pauses.is_empty() => true,
             // In an exchange the client may be the one who is waited for.
             Stage::Authenticating(_) => {
                 let exchange = connection.exchange.as_deref();
@@ -252,10 +255,7 @@ impl EngineConfig {
             Stage::Claiming(_) | Stage::Attaching(_) | Stage::Settling(_) => true,
             Stage::AwaitConnect | Stage::Open | Stage::Closing => {
                 let acks = connection.pending_acks.as_ref().map_or(0, |acks| acks.len());
-                acks > PENDING_ACKS_MAX
-                    || connection.quota_at.is_some()
-                    || connection.is_pressed
-                    || self.is_output_full(connection.output.len())
+                acks > PENDING_ACKS_MAX || self.is_output_full(connection.output.len())
             }
         }
     }

@@ -7,7 +7,6 @@ use broker_policy::Action;
 use super::events::Event;
 use super::hooks::{ruled_filter, ruled_subscriptions};
 use super::listener::ListenerRules as _;
-use super::reason::Fault;
 use super::{Claim, Effect, Engine, InterestSeq};
 use crate::codec::packet::{
     Packet, ReasonCodes, RetainHandling, SubAck, Subscribe, SubscribeFilter, SubscribeFilters,
@@ -16,6 +15,7 @@ use crate::codec::packet::{
 use crate::codec::{ReasonCode, UserProperties};
 use crate::connection::slot_of;
 use crate::engine::parts::{Deliveries, Outputs, Registry};
+use crate::engine::receive::Handled;
 use crate::hooks::Subject;
 use crate::router::Subscriber;
 use crate::session::{RetainedCursor, SessionSlot, Sessions, Subscription};
@@ -63,7 +63,7 @@ impl Engine {
         now: Millis,
         id: ConnectionId,
         sent: &Subscribe<'_>,
-    ) -> Result<(), Fault> {
+    ) -> Handled {
         let session = self.connections.get(id).and_then(|connection| connection.session);
         let session = session.ok_or(ReasonCode::ProtocolError)?;
         let inner = self.inner_filters(id, session, sent)?;
@@ -216,7 +216,7 @@ impl Engine {
         now: Millis,
         id: ConnectionId,
         unsubscribe: &Unsubscribe<'_>,
-    ) -> Result<(), Fault> {
+    ) -> Handled {
         let Some(slot) = self.connections.get(id).and_then(|state| state.session) else {
             return Ok(());
         };

@@ -10,8 +10,8 @@ use broker_policy::realm::name_of;
 use super::Engine;
 use super::reason::Fault;
 use crate::codec::{PacketType, ReasonCode};
-use crate::timeline::{Entry, Portion, cut, shared};
-use crate::types::{ClientId, ConnectionId, Millis};
+use crate::timeline::{Entry, cut, shared};
+use crate::types::{ConnectionId, Millis};
 
 /// A client that is not let in, as far as the driver knows it.
 #[derive(Debug, Clone, Copy, Default)]
@@ -36,16 +36,6 @@ impl Engine {
         self.connections.address(id)
     }
 
-    /// The Client Identifier of a connection that is open, or that waits for its CONNACK.
-    #[must_use]
-    pub fn client_id_of(&self, id: ConnectionId) -> Option<&ClientId> {
-        let connection = self.connections.get(id)?;
-        match connection.stage.pending() {
-            Some(pending) => Some(&pending.client_id),
-            None => Some(&self.sessions.get(connection.session?)?.client_id),
-        }
-    }
-
     /// Adds a refusal to the timeline. The driver does this for its own, and for each
     /// [`Effect::Refused`](super::Effect::Refused): it knows which names may be secrets.
     pub fn note_refused(&mut self, now: Millis, who: Applicant<'_>, reason: Cow<'static, str>) {
@@ -55,12 +45,6 @@ impl Engine {
         let entry = Entry::new(now, ClientEventKind::Refused, who.address, reason);
         let (client_id, username) = (kept(who.client_id), kept(who.username));
         self.timeline.record(Entry { client_id, username, ..entry });
-    }
-
-    /// The step of a reading of the timeline that starts at `from`. A reading starts at 0.
-    #[must_use]
-    pub fn timeline(&self, from: u64) -> Portion {
-        self.timeline.portion(from)
     }
 
     /// Adds an event of a connection, with the names that it has proved.

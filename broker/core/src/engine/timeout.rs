@@ -6,7 +6,7 @@ use super::Engine;
 use super::close::WillFate;
 use super::timers::TimerKey;
 use crate::codec::ReasonCode;
-use crate::connection::Stage;
+use crate::connection::{PauseReason, Stage};
 use crate::session::SessionSlot;
 use crate::types::{ConnectionId, Millis};
 
@@ -97,19 +97,14 @@ impl Engine {
 
     /// Ends a wait for quota that is over and a client that is silent for too long.
     fn check_open_connection(&mut self, now: Millis, id: ConnectionId) {
-        let Some(connection) = self.connections.get_mut(id) else { return };
-        if connection.quota_at.is_some_and(|at| at <= now) {
-            connection.quota_at = None;
-            connection.last_received = now;
-            self.resume(now, id);
-        }
-        let Some(connection) = self.connections.get(id).filter(|state| state.is_open()) else {
-            return;
-        };
-        if let Some(at) = connection.quota_at {
-            self.arm_connection(id, at);
-        }
         let Some(connection) = self.connections.get(id) else { return };
+        if connection.pauses.contains(PauseReason::RateLimit) {
+            match connection.rate_limited_until {
+                at if at > now => self.arm_connection(id, at),
+                _ => self.resume(now, id, PauseReason::RateLimit),
+            }
+        }
+        let Some(connection) = self.connections.get(id).filter(|it| it.is_open()) else { return };
         let patience = u64::from(connection.keep_alive_millis);
         if patience == 0 {
             return;

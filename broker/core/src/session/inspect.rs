@@ -7,9 +7,6 @@ use crate::codec::packet::SubscriptionOptions;
 use crate::router::Message;
 use crate::types::{Millis, QoS};
 
-/// Sessions that one step of a move visits. Other work has its turn between two steps.
-pub(crate) const PORTION: usize = 512;
-
 /// When something began, in Unix seconds: small enough for the padding of a queue's entry. It is
 /// neither stored nor sent, so it is unknown after a restart or a move.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

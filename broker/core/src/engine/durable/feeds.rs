@@ -7,6 +7,7 @@ use super::settle::Verdict;
 use super::{DurablePart, Reach, Wait};
 use crate::cluster_state::Feature;
 use crate::codec::packet::Publish;
+use crate::connection::PauseReason;
 use crate::durable_sessions::{MessageForm, Operation, SessionStore};
 use crate::engine::parts::Proposals;
 use crate::engine::publish::expiry;
@@ -53,7 +54,7 @@ impl Engine {
         durable.feeding.offered_bytes -= bytes;
         if durable.feeding.offered_bytes <= OFFERED_BYTES_MAX / 2 {
             for id in std::mem::take(&mut durable.feeding.slowed) {
-                self.read_again(now, id);
+                self.resume(now, id, PauseReason::LogBacklog);
             }
         }
     }
@@ -194,8 +195,9 @@ impl Proposals<'_> {
             && durable.feeding.offered_bytes > OFFERED_BYTES_MAX
             && let Some(slot) = self.sessions.get(slot).and_then(|session| session.connection)
             && let Some(connection) = self.connections.at_mut(slot)
-            && !std::mem::replace(&mut connection.is_pressed, true)
+            && !connection.pauses.contains(PauseReason::LogBacklog)
         {
+            connection.pauses.insert(PauseReason::LogBacklog);
             durable.feeding.slowed.push(connection.id);
         }
     }

@@ -11,6 +11,7 @@ use crate::connection::slot_of;
 use crate::durable_sessions::{
     ALL_SHARDS, DelayForm, Drops, MessageForm, Operation, PublisherForm, SessionRef, StampedForm,
 };
+use crate::engine::EngineConfig;
 use crate::engine::durable::DurablePart;
 use crate::engine::parts::{Deliveries, Proposals};
 use crate::feed::Stamp;
@@ -105,7 +106,8 @@ impl Proposals<'_> {
             true => self.to_retain(publish, author.and_then(|slot| self.sessions.author(slot))),
             false => None,
         };
-        let has_room = (is_wanted || is_retained_here) && self.has_durable_room(kept.as_ref());
+        let has_room = (is_wanted || is_retained_here)
+            && self.durable.has_capacity(self.config, kept.as_ref());
         let is_full = is_wanted && !has_room;
         if is_retained_here && has_room {
             // A session that subscribes before it is retained has it as any message.
@@ -157,18 +159,6 @@ impl Proposals<'_> {
             }
             _ => Wait::Nothing,
         }
-    }
-
-    /// Whether durable sessions may keep one more message. For one that is retained the bytes are
-    /// looked at here, as the state would retain it before it knows that nobody can keep it.
-    pub(in crate::engine) fn has_durable_room(&self, retained: Option<&Message>) -> bool {
-        let Some(durable) = self.durable.get() else { return false };
-        let (config, store) = (&self.config, &durable.store);
-        store.queued_messages() < config.sessions.queued_messages_total_max
-            && retained.is_none_or(|message| {
-                let bytes = store.queued_bytes().saturating_add(message.bytes() as u64);
-                bytes <= config.sessions.durable_bytes_max
-            })
     }
 
     /// Has the state keep a delayed message, which is under its real topic.
@@ -310,5 +300,22 @@ fn publish_operation<'a>(
         (None, None) => {
             Operation::PublishShared { publisher, shards, groups, is_retained, message }
         }
+    }
+}
+
+impl super::DurablePart {
+    /// Whether durable sessions may keep one more message. For one that is retained the bytes are
+    /// looked at here, as the state would retain it before it knows that nobody can keep it.
+    pub(in crate::engine) fn has_capacity(
+        &self,
+        config: &EngineConfig,
+        retained: Option<&Message>,
+    ) -> bool {
+        let Some(store) = self.get().map(|durable| &durable.store) else { return false };
+        store.queued_messages() < config.sessions.queued_messages_total_max
+            && retained.is_none_or(|message| {
+                let bytes = store.queued_bytes().saturating_add(message.bytes() as u64);
+                bytes <= config.sessions.durable_bytes_max
+            })
     }
 }

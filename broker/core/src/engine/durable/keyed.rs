@@ -87,7 +87,8 @@ impl Engine {
         } else {
             Message::new(publish, expiry(now, publish)).ok()
         };
-        if is_queued && !proposals.has_durable_room(message.as_ref().filter(|_| publish.retain)) {
+        let to_retain = message.as_ref().filter(|_| publish.retain);
+        if is_queued && !proposals.durable.has_capacity(proposals.config, to_retain) {
             return Err(DropReason::QueueFull);
         }
         message.ok_or(DropReason::TooLarge)

@@ -4,14 +4,14 @@
 use crate::engine::Engine;
 use crate::engine::durable::DurablePart;
 use crate::engine::timeout::TIMERS_PER_CALL_MAX;
+use crate::scan::Scan;
 use crate::session::SessionSlot;
 use crate::types::{ClientId, Millis};
 
 /// The sessions that have not been looked at since the last snapshot.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Unseen {
-    /// They are in the slots below this one.
-    slots: usize,
+    scan: Scan,
     due_at: Millis,
 }
 
@@ -19,7 +19,9 @@ impl Engine {
     /// The state has new messages for these sessions, or has given them to other connections; with
     /// `None` for any of them.
     pub fn sessions_ready(&mut self, now: Millis, sessions: Option<&[ClientId]>) {
-        let Some(ids) = sessions else { return self.look_below(now, self.sessions.slot_count()) };
+        let Some(ids) = sessions else {
+            return self.scan_sessions(now, Scan::new(0..self.sessions.slot_count()));
+        };
         for id in ids {
             if let Some(slot) = self.sessions.slot_of(id.as_str()) {
                 self.session_ready(now, slot);
@@ -30,16 +32,18 @@ impl Engine {
     /// Looks at the next slice, if one is due.
     pub(in crate::engine) fn look_at_unseen(&mut self, now: Millis) {
         let unseen = self.durable.proposer().and_then(|durable| durable.unseen);
-        if let Some(Unseen { slots, .. }) = unseen.filter(|unseen| unseen.due_at <= now) {
-            self.look_below(now, slots);
+        if let Some(Unseen { scan, .. }) = unseen.filter(|unseen| unseen.due_at <= now) {
+            self.scan_sessions(now, scan);
         }
     }
 
-    fn look_below(&mut self, now: Millis, end: usize) {
+    fn scan_sessions(&mut self, now: Millis, scan: Scan) {
+        let scan = scan.advance(TIMERS_PER_CALL_MAX, |slot| {
+            self.session_ready(now, slot as SessionSlot);
+            0
+        });
         let Some(durable) = self.durable.get_mut() else { return };
-        let slots = end.saturating_sub(TIMERS_PER_CALL_MAX);
-        durable.unseen = (slots > 0).then_some(Unseen { slots, due_at: now.plus(1) });
-        (slots..end).for_each(|slot| self.session_ready(now, slot as SessionSlot));
+        durable.unseen = scan.cursor().map(|_| Unseen { scan, due_at: now.plus(1) });
     }
 
     fn session_ready(&mut self, now: Millis, slot: SessionSlot) {

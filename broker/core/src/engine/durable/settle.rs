@@ -248,6 +248,6 @@ impl Engine {
             acks.settle(proposal, refusal);
         }
         self.deliveries().send_due_acks(id);
-        self.resume(now, id);
+        self.try_resume(now, id);
     }
 }

@@ -1,18 +1,16 @@
 //! A client's PUBLISH at the gate, and the end of its connection.
 
-use std::task::Poll;
-
 use broker_admin_api::{ClientEventKind, TraceVerdict};
 use broker_policy::realm::name_of;
 
 use super::visitor;
 use crate::codec::packet::{Disconnect, Packet, Publish};
-use crate::connection::{ConnectionSlot, slot_of};
+use crate::connection::{ConnectionSlot, PauseReason, slot_of};
 use crate::engine::Engine;
 use crate::engine::close::WillFate;
 use crate::engine::events::disconnect_reason;
 use crate::engine::publish::{Outcome, Verdict as Admitted};
-use crate::engine::reason::Fault;
+use crate::engine::receive::{Handled, Interrupt};
 use crate::gate::{Arrival, Checks, Decision, Purpose, Verdict};
 use crate::hooks::{Subject, Ticket};
 use crate::router::{Author, Route, RouteChecks};
@@ -29,24 +27,17 @@ impl Engine {
         session: SessionSlot,
         publish: &Publish<'_>,
         mut route: Box<Route>,
-    ) -> Result<Admitted, Fault> {
+    ) -> Handled<Admitted> {
         if matches!(route.checks, RouteChecks::Unknown) {
             route.checks = self.gating.checks(&route.topic);
         }
         let RouteChecks::Some(checks, is_hooked) = &route.checks else {
             return Ok(Admitted::Accept(route));
         };
-        match self.decide(now, (slot, session), publish, checks.as_ref(), *is_hooked) {
-            Poll::Ready(None) => Ok(Admitted::Accept(route)),
-            Poll::Ready(Some(decision)) => {
-                self.router.put_route(route);
-                Ok(Admitted::Decided(decision))
-            }
-            Poll::Pending => {
-                self.router.put_route(route);
-                Err(self.hold_back(slot, publish))
-            }
-        }
+        let decided = self.decide(now, (slot, session), publish, checks.as_ref(), *is_hooked);
+        let Some(decided) = decided.transpose() else { return Ok(Admitted::Accept(route)) };
+        self.router.put_route(route);
+        decided.map(Admitted::Decided).inspect_err(|_| self.uncount_publish(slot, publish))
     }
 
     /// Asks the schemas and then the extensions, each once however often the packet waits.
@@ -58,32 +49,29 @@ impl Engine {
         publish: &Publish<'_>,
         checks: Option<&Checks>,
         is_hooked: bool,
-    ) -> Poll<Option<Box<Decision>>> {
+    ) -> Handled<Option<Box<Decision>>> {
         if self.gating.has_waited
             && let Some(client) = self.connections.hooked_mut(slot)
             && let Some(ruling) = client.rulings.pop()
         {
-            return Poll::Ready(Decision::ruled(client.decision.take(), ruling));
+            return Ok(Decision::ruled(client.decision.take(), ruling));
         }
-        if self.waits_for_turn(now, slot) {
-            return Poll::Pending;
-        }
+        self.check_budget(now, slot)?;
         let decision =
             checks.and_then(|it| self.judge(now, session, publish, it, Purpose::Publish));
         match &decision {
             Some(decision) => self.report_of(now, session, decision, publish),
             None if is_hooked => {}
-            None => return Poll::Ready(None),
+            None => return Ok(None),
         }
         let ask =
             |made: &Publish<'_>| self.ask_hooks(now, slot, Ticket::Packet, Subject::Publish(made));
         match Decision::outcome(decision.as_deref(), now, publish, ask) {
-            None => Poll::Ready(decision),
-            Some(Some(ruling)) => Poll::Ready(Decision::ruled(decision, ruling)),
+            None => Ok(decision),
+            Some(Some(ruling)) => Ok(Decision::ruled(decision, ruling)),
             Some(None) => {
-                let client = self.connections.hooked_client(slot);
-                (client.is_waiting, client.decision) = (true, decision);
-                Poll::Pending
+                self.connections.hooked_client(slot).decision = decision;
+                Err(Interrupt::Blocked(PauseReason::Extension))
             }
         }
     }
@@ -97,15 +85,13 @@ impl Engine {
         slot: ConnectionSlot,
         session: SessionSlot,
         publish: &Publish<'_>,
-    ) -> Result<Admitted, Fault> {
+    ) -> Handled<Admitted> {
         if let (Some(gate), Some(client)) = (&self.gating.gate, self.sessions.get(session))
             && let Some((_, topic)) = self.config.delay_of(publish.topic)
             && Self::may_delay(&client.authorizer, &Publish { topic: &topic, ..*publish })
             && let Some(checks) = gate.checks(&topic)
         {
-            if self.waits_for_turn(now, slot) {
-                return Err(self.hold_back(slot, publish));
-            }
+            self.check_budget(now, slot).inspect_err(|_| self.uncount_publish(slot, publish))?;
             let real = Publish { topic: &topic, ..*publish };
             let decision = self.judge(now, session, &real, &checks, Purpose::Delay);
             if let Some(decision) = decision.filter(|decision| decision.is_refusal()) {

@@ -23,7 +23,7 @@ use crate::types::{ConnectionId, Millis};
 /// An engine's gate, and those who use it. It holds no memory until a message is checked.
 #[derive(Debug, Default)]
 pub(super) struct Gating {
-    gate: Option<Box<dyn Gate>>,
+    pub(super) gate: Option<Box<dyn Gate>>,
     pub(super) hooks: Option<Box<dyn Hooks>>,
     /// By the slot of the connection.
     visitors: Vec<Visitor>,
@@ -44,7 +44,6 @@ pub(super) struct Gating {
 struct Visitor {
     memory: Memory,
     hooks_memory: Memory,
-    is_waiting: bool,
 }
 
 impl Engine {
@@ -52,12 +51,6 @@ impl Engine {
     pub fn set_gate(&mut self, gate: Option<Box<dyn Gate>>) {
         self.gating.gate = gate;
         self.router.forget_checks();
-    }
-
-    /// Whether the gate looks at the messages of a topic.
-    #[must_use]
-    pub fn is_checked(&self, topic: &str) -> bool {
-        self.gating.gate.as_ref().is_some_and(|gate| gate.checks(topic).is_some())
     }
 
     /// What the gate would do with a message. Nothing is counted. `None`: it passes as it is.

@@ -3,10 +3,11 @@
 //! A PUBLISH that finds the pass's share used up stays at the front of its connection's input, which
 //! is paused. Connections go on in the order in which they stopped. Unchecked topics never wait.
 
-use super::{Gating, visitor};
-use crate::connection::{ConnectionSlot, slot_of};
+use super::Gating;
+use crate::connection::{ConnectionSlot, PauseReason};
 use crate::engine::Engine;
-use crate::types::{ConnectionId, Millis};
+use crate::engine::receive::{Handled, Interrupt};
+use crate::types::Millis;
 
 /// The gate's work in one pass, in steps of the meter. The message that reaches it is finished.
 pub(in crate::engine) const PASS_STEPS_MAX: u64 = 500_000;
@@ -26,30 +27,19 @@ impl Engine {
         (is_wanted || !self.gating.waiting.is_empty()).then_some(self.gating.since)
     }
 
-    /// Whether the connection's present PUBLISH must wait for its turn. It is in the line then.
-    pub(super) fn waits_for_turn(&mut self, now: Millis, slot: ConnectionSlot) -> bool {
+    /// Blocks the current PUBLISH and queues its connection if the validation budget is used up.
+    pub(super) fn check_budget(&mut self, now: Millis, slot: ConnectionSlot) -> Handled {
         let gating = &mut self.gating;
         if !gating.is_spent() || gating.has_waited {
-            return false;
+            return Ok(());
         }
-        let Some(connection) = self.connections.at(slot) else { return false };
+        let Some(connection) = self.connections.at(slot) else { return Ok(()) };
         if gating.waiting.is_empty() {
             // A timer of this millisecond may have to wait for the next one.
             gating.since = Millis(now.0.saturating_sub(1));
         }
         gating.waiting.push_back(connection.id);
-        visitor(&mut gating.visitors, slot).is_waiting = true;
-        true
-    }
-
-    /// Whether the connection's next packet waits for a source of identity, an extension, the log or its turn.
-    #[must_use]
-    pub fn holds_packet(&self, id: ConnectionId) -> bool {
-        let visitor = self.gating.visitors.get(slot_of(id) as usize);
-        visitor.is_some_and(|visitor| visitor.is_waiting)
-            || self.awaits_answer(id)
-            || self.awaits_ruling(id)
-            || self.readers.holds_packet(id)
+        Err(Interrupt::Blocked(PauseReason::ValidationBudget))
     }
 
     /// Begins a new share of work, and gives it to those who wait.
@@ -61,12 +51,7 @@ impl Engine {
         while !self.gating.is_spent()
             && let Some(id) = self.gating.waiting.pop_front()
         {
-            if let Some(connection) = self.connections.get_mut(id).filter(|one| one.is_open()) {
-                // It was not read, so its silence says nothing.
-                connection.last_received = now;
-                visitor(&mut self.gating.visitors, slot_of(id)).is_waiting = false;
-                self.handle_held(now, id);
-            }
+            self.resume(now, id, PauseReason::ValidationBudget);
         }
     }
 }

@@ -2,34 +2,30 @@
 
 use crate::codec::ReasonCode;
 use crate::codec::packet::{Subscribe, SubscribeFilter};
-use crate::connection::{ConnectionSlot, Connections};
+use crate::connection::{ConnectionSlot, Connections, PauseReason};
 use crate::engine::Engine;
-use crate::engine::asked::unanswered;
-use crate::engine::reason::Fault;
+use crate::engine::receive::{Handled, Interrupt};
 use crate::hooks::{Ruling, Subject, Ticket};
 use crate::types::{Millis, PacketId};
 
 impl Engine {
     /// The rulings on a packet's filters, as far as a session could hold them.
-    ///
-    /// # Errors
-    /// [`unanswered`]. The packet comes here again with one more ruling.
+    /// A blocked packet is retried with one more hook result.
     #[cold]
     pub(in crate::engine) fn rule_filters<'a>(
         &mut self,
         now: Millis,
         slot: ConnectionSlot,
         subjects: impl Iterator<Item = Subject<'a>>,
-    ) -> Result<Vec<Ruling>, Fault> {
+    ) -> Handled<Vec<Ruling>> {
         let earlier = self.connections.hooked_mut(slot).map(|it| std::mem::take(&mut it.rulings));
         let mut rulings = earlier.unwrap_or_default();
         for subject in
             subjects.take(self.config.sessions.subscriptions_max as usize).skip(rulings.len())
         {
             let Some(ruling) = self.ask_hooks(now, slot, Ticket::Packet, subject) else {
-                let client = self.connections.hooked_client(slot);
-                (client.is_waiting, client.rulings) = (true, rulings);
-                return Err(unanswered());
+                self.connections.hooked_client(slot).rulings = rulings;
+                return Err(Interrupt::Blocked(PauseReason::Extension));
             };
             rulings.push(ruling);
         }

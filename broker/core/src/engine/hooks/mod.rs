@@ -14,7 +14,7 @@ pub(super) use filters::{ruled_filter, ruled_subscriptions};
 use super::{Effect, Engine};
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
-use crate::connection::{ConnectionSlot, slot_of};
+use crate::connection::{ConnectionSlot, PauseReason, slot_of};
 use crate::gate::Memory;
 use crate::hooks::{Hooks, Interest, Link, Question, Ruling, Subject, Ticket};
 use crate::router::Author;
@@ -39,14 +39,8 @@ impl Engine {
         match ticket {
             Ticket::Connect(id) => self.connect_ruled(now, id, &ruling),
             Ticket::Packet(id) if is_open(id) => {
-                let client = self.connections.hooked_client(slot_of(id));
-                client.is_waiting = false;
-                client.rulings.push(ruling);
-                if let Some(connection) = self.connections.get_mut(id) {
-                    // It was not read, so its silence says nothing.
-                    connection.last_received = now;
-                }
-                self.handle_held(now, id);
+                self.connections.hooked_client(slot_of(id)).rulings.push(ruling);
+                self.resume(now, id, PauseReason::Extension);
             }
             Ticket::Delivery(id) if is_open(id) => {
                 self.connections.hooked.get_or_insert_default().set_shown(slot_of(id), 0);
@@ -145,11 +139,6 @@ impl Engine {
         let (ruling, steps) = hooks.ask(&question, None);
         self.gating.steps += steps;
         ruling
-    }
-
-    pub(super) fn awaits_ruling(&self, id: ConnectionId) -> bool {
-        let client = self.connections.hooked.as_ref().and_then(|it| it.clients.get(&slot_of(id)));
-        client.is_some_and(|client| client.is_waiting)
     }
 
     /// The packet that has waited is dealt with, whether it has used its rulings or not.

@@ -6,14 +6,14 @@ use std::borrow::Cow;
 
 use broker_policy::{Action, Authorizer};
 
-use super::super::asked::unanswered;
 use super::super::reason::{self, Fault};
 use super::super::{DropReason, Engine, Profile};
 use super::CONTROL_PREFIX;
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
-use crate::connection::{ConnectionSlot, TopicAliases};
+use crate::connection::{ConnectionSlot, PauseReason, TopicAliases};
 use crate::engine::parts::Deliveries;
+use crate::engine::receive::{Handled, Interrupt};
 use crate::gate::Decision;
 use crate::router::{Route, RouteChecks};
 use crate::session::{SessionSlot, Sessions};
@@ -57,7 +57,7 @@ impl Engine {
         slot: ConnectionSlot,
         session: SessionSlot,
         publish: &Publish<'_>,
-    ) -> Result<Verdict, Fault> {
+    ) -> Handled<Verdict> {
         self.counters.publishes_received[usize::from(publish.qos.as_u8())] += 1;
         self.counters.payload_bytes_received += publish.payload.len() as u64;
         if let Some(packet_id) = publish.packet_id {
@@ -87,7 +87,8 @@ impl Engine {
         }
         self.router.put_route(route);
         if may.is_none() {
-            return Err(self.hold_back(slot, publish));
+            self.uncount_publish(slot, publish);
+            return Err(Interrupt::Blocked(PauseReason::Authorisation));
         }
         if self.take_command(slot, session, publish) {
             return Ok(Verdict::Answer(ReasonCode::Success));
@@ -100,19 +101,18 @@ impl Engine {
         Ok(Verdict::Answer(ReasonCode::NotAuthorized))
     }
 
-    /// Ends the handling of a PUBLISH that waits. It is counted when it comes here again.
+    /// Removes a blocked PUBLISH from the counters, because its retry counts it again.
     #[cold]
-    pub(in crate::engine) fn hold_back(
+    pub(in crate::engine) fn uncount_publish(
         &mut self,
         slot: ConnectionSlot,
         publish: &Publish<'_>,
-    ) -> Fault {
+    ) {
         self.counters.publishes_received[usize::from(publish.qos.as_u8())] -= 1;
         self.counters.payload_bytes_received -= publish.payload.len() as u64;
         if let Some(connection) = self.connections.at_mut(slot) {
             connection.counts.received -= 1;
         }
-        unanswered()
     }
 
     /// Whether the client may publish to the route's topic. The answer for the last two topics is

@@ -7,7 +7,8 @@ use crate::codec::packet::Publish;
 use crate::connection::slot_of;
 use crate::durable_sessions::IdempotencyKey;
 use crate::engine::durable::Keyed;
-use crate::engine::reason::{Fault, of_caller};
+use crate::engine::reason::of_caller;
+use crate::engine::receive::Handled;
 use crate::engine::{Engine, Terms};
 use crate::session::SessionSlot;
 use crate::types::{ConnectionId, Millis};
@@ -22,7 +23,7 @@ impl Engine {
         now: Millis,
         id: ConnectionId,
         publish: &Publish<'_>,
-    ) -> Result<(), Fault> {
+    ) -> Handled {
         let at = publish.packet_id.map(|packet_id| usize::from(packet_id.get()) - 1);
         let terms = at.and_then(|at| self.callers.get(&id)?.get(at).copied());
         let session = self.connections.get(id).and_then(|connection| connection.session);
@@ -59,7 +60,7 @@ impl Engine {
         session: SessionSlot,
         publish: &Publish<'_>,
         key: IdempotencyKey,
-    ) -> Result<(), Fault> {
+    ) -> Handled {
         let packet_id = publish.packet_id.ok_or(ReasonCode::ProtocolError)?;
         if let Some(connection) = self.connections.get_mut(id) {
             connection.counts.received += 1;

@@ -1,8 +1,6 @@
 //! Commands below `$CONTROL`: they go to the driver and to no subscriber. Their answers and kicks
 //! come back here.
 
-use std::collections::HashSet;
-
 use broker_admin_api::TraceVerdict;
 use broker_policy::Action;
 
@@ -82,15 +80,6 @@ impl Engine {
             self.deliveries().deliver_one(now, &mut Outgoing::new(&publish, Millis::NEVER), target);
         }
         self.router.put_route(route);
-    }
-
-    /// The connections of these users. The empty name stands for clients without one.
-    pub fn connections_of<'a>(&self, users: &'a HashSet<String>) -> Vec<(&'a str, ConnectionId)> {
-        let found = self.sessions.of_users(users).into_iter().filter_map(|session| {
-            let user = users.get(session.identity.username.as_deref().unwrap_or_default())?;
-            Some((user.as_str(), self.connections.at(session.connection?)?.id))
-        });
-        found.collect()
     }
 
     /// Ends a connection with 0x98 and drops its will. A [spared](Self::spare) one ends later.

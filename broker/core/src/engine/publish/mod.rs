@@ -12,11 +12,11 @@ pub(super) use route::{Publisher, Scope};
 
 use broker_admin_api::TraceVerdict;
 
-use super::reason::Fault;
 use super::{Engine, Profile, ProposalId};
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
 use crate::connection::{Connection, ConnectionSlot, Connections, slot_of};
+use crate::engine::receive::Handled;
 use crate::types::{ConnectionId, Millis, QoS};
 
 /// Topics of commands to the broker. No message of a client is routed there.
@@ -39,7 +39,7 @@ impl Engine {
         now: Millis,
         id: ConnectionId,
         publish: &Publish<'_>,
-    ) -> Result<(), Fault> {
+    ) -> Handled {
         if !self.callers.is_empty() && self.callers.contains_key(&id) {
             return self.handle_callers_publish(now, id, publish);
         }
@@ -50,7 +50,7 @@ impl Engine {
             match self.deliveries().amend(slot, publish, aliases.as_deref(), &mut own_topic) {
                 Ok(None) => self.take_publish(now, id, publish),
                 Ok(Some(amendment)) => self.take_publish(now, id, &amendment.applied_to(publish)),
-                Err(fault) => Err(fault),
+                Err(fault) => Err(fault.into()),
             };
         if aliases.is_some()
             && let Some(connection) = self.connections.get_mut(id)
@@ -60,12 +60,7 @@ impl Engine {
         result
     }
 
-    fn take_publish(
-        &mut self,
-        now: Millis,
-        id: ConnectionId,
-        publish: &Publish<'_>,
-    ) -> Result<(), Fault> {
+    fn take_publish(&mut self, now: Millis, id: ConnectionId, publish: &Publish<'_>) -> Handled {
         let slot = slot_of(id);
         let Some(Connection { session: Some(session), counts, .. }) = self.connections.at_mut(slot)
         else {

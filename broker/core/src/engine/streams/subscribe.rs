@@ -15,14 +15,13 @@ use super::{Reader, Readers, ReadingWait};
 use crate::cluster_state::Feature;
 use crate::codec::ReasonCode;
 use crate::codec::packet::{Subscribe, SubscribeFilter};
-use crate::connection::slot_of;
+use crate::connection::{PauseReason, slot_of};
 use crate::durable_sessions::{GROUP_LIMITS, ReadingOperation, SessionRef};
 use crate::engine::Engine;
-use crate::engine::asked::unanswered;
 use crate::engine::durable::Verdict;
 use crate::engine::events::Event;
 use crate::engine::hooks::ruled_subscriptions;
-use crate::engine::reason::Fault;
+use crate::engine::receive::{Handled, Interrupt};
 use crate::hooks::Ruling;
 use crate::session::SessionSlot;
 use crate::types::{ConnectionId, Millis};
@@ -46,7 +45,7 @@ pub(super) struct Opening {
 
 impl Readers {
     /// Whether a SUBSCRIBE of the connection waits for the log.
-    pub(in crate::engine) fn holds_packet(&self, id: ConnectionId) -> bool {
+    fn is_proposing(&self, id: ConnectionId) -> bool {
         self.opening.get(&id).is_some_and(|opening| opening.waits > 0)
     }
 
@@ -57,15 +56,12 @@ impl Readers {
 
 impl Engine {
     /// Step 1. Gives the packet's filters without their prefixes, if it may name a stream.
-    ///
-    /// # Errors
-    /// [`unanswered`].
     pub(in crate::engine) fn inner_filters<'a>(
         &mut self,
         id: ConnectionId,
         slot: SessionSlot,
         subscribe: &Subscribe<'a>,
-    ) -> Result<Option<Vec<SubscribeFilter<'a>>>, Fault> {
+    ) -> Handled<Option<Vec<SubscribeFilter<'a>>>> {
         if !subscribe.filters.iter().any(|one| inner_filter(one.filter, true).is_some()) {
             return Ok(None);
         }
@@ -73,7 +69,7 @@ impl Engine {
         let has_streams = store.is_some_and(|store| !store.streams().is_empty());
         if store.is_some() && !self.readers.opening.contains_key(&id) {
             self.propose_opening(ReadingOperation::Look, id, 0);
-            return Err(unanswered());
+            return Err(Interrupt::Blocked(PauseReason::Stream));
         }
         self.readers.opening.entry(id).or_default().has_streams.get_or_insert(has_streams);
         let inner = subscribe.filters.iter().map(|one| SubscribeFilter {
@@ -95,16 +91,13 @@ impl Engine {
     }
 
     /// Steps 2 and 3, for the packet as it was `sent` and with its `inner` filters.
-    ///
-    /// # Errors
-    /// [`unanswered`].
     pub(in crate::engine) fn open_readers(
         &mut self,
         now: Millis,
         (id, slot): (ConnectionId, SessionSlot),
         [sent, inner]: [&Subscribe<'_>; 2],
         rulings: &[Ruling],
-    ) -> Result<Served, Fault> {
+    ) -> Handled<Served> {
         let Some(opening) = self.readers.opening.get(&id) else { return Ok(Served::new()) };
         if opening.plans.is_none() {
             let filters = sent.filters.iter().zip(ruled_subscriptions(inner, rulings)).enumerate();
@@ -128,8 +121,8 @@ impl Engine {
                 plans.insert(place, plan);
             }
             self.readers.opening.entry(id).or_default().plans = Some(plans);
-            if self.readers.holds_packet(id) {
-                return Err(unanswered());
+            if self.readers.is_proposing(id) {
+                return Err(Interrupt::Blocked(PauseReason::Stream));
             }
         }
         let plans = self.readers.opening.remove(&id).and_then(|it| it.plans).unwrap_or_default();
@@ -190,8 +183,8 @@ impl Engine {
         {
             self.propose_close(slot, plan.state.tag.text());
         }
-        if !self.readers.holds_packet(id) {
-            self.handle_held(now, id);
+        if !self.readers.is_proposing(id) {
+            self.resume(now, id, PauseReason::Stream);
         }
     }
 

@@ -8,6 +8,7 @@ use crate::durable_sessions::{DelayLimits, MessageForm, Operation};
 use crate::engine::{DelayedLimits, Engine, EngineConfig, SessionsOutcome, SysValue};
 use crate::feed::{FeedSpec, Queued};
 use crate::feeds::FeedOperation;
+use crate::memory_budget::Pressure;
 
 fn declare(rig: &mut Rig, filters: &[&str]) {
     let (name, filters) = ("f".into(), filters.iter().map(|&filter| filter.into()).collect());
@@ -121,6 +122,26 @@ fn a_flood_of_qos_0_is_slowed_to_the_pace_of_the_log_and_loses_nothing() {
     rig.answers.sessions = true;
     rig.commit_held();
     assert_eq!(queue(&rig).len(), 30);
+}
+
+#[test]
+fn a_publisher_paused_by_memory_pressure_and_log_backlog_resumes_only_when_both_end() {
+    let free_memory: fn(&mut Rig) = |rig| rig.engine.set_pressure(rig.now, Pressure::None);
+    let received = [[free_memory, Rig::commit_held], [Rig::commit_held, free_memory]].map(|ends| {
+        let [mut rig, _] = rigs();
+        let (pump, payload) = (rig.client("pump"), "x".repeat(100_000));
+        rig.answers.sessions = false;
+        rig.engine.set_pressure(rig.now, Pressure::Slow);
+        for _ in 0..30 {
+            rig.send(pump, &Packet::Publish(publish("t/x", AtMostOnce, 0, &payload)));
+        }
+        rig.engine.set_pressure(rig.now, Pressure::Slow);
+        ends.map(|end| {
+            end(&mut rig);
+            rig.engine.counters().publishes_received[0]
+        })
+    });
+    assert_eq!(received, [[21, 30]; 2]);
 }
 
 #[test]

@@ -192,7 +192,7 @@ fn a_disconnected_publisher_hears_why_and_leaves_its_will() {
     assert_eq!(refusals(&mut rig, from), [refusal("DISCONNECT", "close")]);
     assert!(rig.is_closed(from));
     assert_eq!(rig.received(to), [r#"PUBLISH w q0 "gone""#]);
-    let last = rig.engine.timeline(0).entries.pop().unwrap();
+    let last = rig.engine.inspect().timeline(0).entries.pop().unwrap();
     assert_eq!(last.event("").reason, "schema s: close");
 }
 
@@ -320,7 +320,7 @@ fn publishers_take_turns_at_a_busy_gate_and_other_topics_do_not_wait() {
     send(&mut rig, a, "a4", AtMostOnce, 0, "heavy");
     send(&mut rig, other, "open", AtMostOnce, 0, "heavy");
     rig.lose(gone);
-    assert_eq!([b, gone, other].map(|id| rig.engine.holds_packet(id)), [true, false, false]);
+    assert_eq!([b, gone, other].map(|id| rig.engine.is_blocked(id)), [true, false, false]);
     let mut passes = vec![rig.received(to)];
     while rig.engine.next_timeout().is_some_and(|at| at <= rig.now) {
         rig.engine.handle_timeout(rig.now);

@@ -5,16 +5,7 @@ use broker_admin_api::{ClientList, ClientOrder};
 
 use super::rig::*;
 use crate::codec::packet::*;
-use crate::engine::ConnectionNames;
 use crate::types::QoS;
-
-struct Nameless;
-
-impl ConnectionNames for Nameless {
-    fn listener_name(&self, _: u8) -> Option<String> {
-        None
-    }
-}
 
 #[test]
 fn fifty_thousand_clients_are_listed_once_each_in_short_steps() {
@@ -30,7 +21,7 @@ fn fifty_thousand_clients_are_listed_once_each_in_short_steps() {
 /// The page, and the number of its steps.
 fn list(rig: &Rig, query: &ClientQuery) -> (ClientList, usize) {
     let mut page = ClientPage::new(query);
-    let step = |from: &usize| rig.engine.list_clients(*from, &mut page);
+    let step = |from: &usize| rig.engine.inspect().list_clients(*from, &mut page);
     let steps = std::iter::successors(Some(0), step).count();
     (page.finish(), steps)
 }
@@ -80,7 +71,7 @@ fn a_client_has_its_own_counts_of_messages_and_of_drops_by_reason() {
         let payload = "x".repeat(bytes);
         rig.send(publisher, &Packet::Publish(publish("t", QoS::AtLeastOnce, id, &payload)));
     }
-    let detail = |id| rig.engine.client(rig.now, id, &Nameless).unwrap();
+    let detail = |id| rig.engine.inspect().client(rig.now, id).unwrap();
     assert_eq!(detail("away").drops, ClientDrops { queue_full: 3, ..ClientDrops::NONE });
     assert_eq!(detail("small").drops, ClientDrops { too_large: 1, ..ClientDrops::NONE });
     let counters = |id| detail(id).connection.unwrap().counters;
@@ -105,7 +96,7 @@ fn a_deleted_session_is_gone_and_its_delayed_will_is_published_at_once() {
             assert_eq!(rig.received(client), ["DISCONNECT 0x98"]);
         }
         assert_eq!(rig.received(watcher).len(), 1);
-        assert!(rig.engine.client(rig.now, "a", &Nameless).is_none());
+        assert!(rig.engine.inspect().client(rig.now, "a").is_none());
         assert!(!rig.engine.delete_client(rig.now, "a"));
     }
 }
@@ -120,7 +111,7 @@ fn a_session_in_memory_shows_its_subscriptions_and_the_head_of_its_queue() {
         let topic = format!("a/{id}");
         rig.send(publisher, &Packet::Publish(publish(&topic, QoS::AtLeastOnce, id, "abc")));
     }
-    let detail = rig.engine.client(rig.now, "away", &Nameless).unwrap();
+    let detail = rig.engine.inspect().client(rig.now, "away").unwrap();
     assert_eq!((detail.summary.connected, detail.summary.queued_messages), (false, 30));
     assert_eq!((&*detail.filters[0].filter, detail.filters[0].qos), ("a/#", 1));
     assert_eq!(detail.queue.len(), ClientDetail::QUEUE_MAX);

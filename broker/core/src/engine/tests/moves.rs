@@ -3,7 +3,7 @@
 use super::rig::*;
 use crate::codec::packet::*;
 use crate::engine::EngineConfig;
-use crate::session::inspect::PORTION;
+use crate::scan::BATCH_BUDGET;
 use crate::types::QoS;
 
 fn move_some(rig: &mut Rig, clients_max: usize, is_forced: bool) -> usize {
@@ -60,10 +60,10 @@ fn a_client_that_returns_is_not_moved_again_before_the_others() {
 fn a_step_of_a_move_is_bounded_however_many_clients_there_are() {
     let mut rig = Rig::new();
     assert_eq!(move_some(&mut rig, usize::MAX, false), 0);
-    for number in 0..PORTION + 10 {
+    for number in 0..BATCH_BUDGET + 10 {
         rig.client(&format!("c{number}"));
     }
     let step = rig.engine.move_some(rig.now, usize::MAX, false);
-    assert_eq!((step.moved, step.looked), (PORTION, PORTION));
+    assert_eq!((step.moved, step.looked), (BATCH_BUDGET, BATCH_BUDGET));
     assert_eq!(move_some(&mut rig, usize::MAX, false), 10);
 }

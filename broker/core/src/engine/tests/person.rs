@@ -25,7 +25,7 @@ fn a_forgotten_user_leaves_no_session_will_or_message_and_others_keep_theirs() {
 
     let topics = ["ann/#".into()].into();
     let person = PersonRequest { username: "ann".into(), topics, ..PersonRequest::default() };
-    let (found, _) = rig.engine.messages_of(&person, 0);
+    let (found, _) = rig.engine.inspect().messages_of(&person, 0);
     let found: Vec<_> = found.iter().map(|(place, message)| (*place, message.topic())).collect();
     let expected = [
         (MessagePlace::Delayed, "later"),
@@ -41,7 +41,7 @@ fn a_forgotten_user_leaves_no_session_will_or_message_and_others_keep_theirs() {
     rig.wait(5_000);
     let counters = &rig.engine.counters;
     assert_eq!((counters.sessions, counters.queued_messages, counters.delayed_bytes), (1, 1, 0));
-    assert!(rig.engine.messages_of(&person, 0).0.is_empty());
+    assert!(rig.engine.inspect().messages_of(&person, 0).0.is_empty());
 }
 
 #[test]
@@ -51,7 +51,7 @@ fn the_connections_of_a_named_user_are_found_without_a_look_at_other_sessions() 
     let ann = rig.connect(Connect { user_name: Some("ann"), ..returning("phone") });
     for (name, connection, looked_at) in [("ann", ann, 1), ("", anonymous, 2)] {
         let users = std::collections::HashSet::from([name.to_owned()]);
-        assert_eq!(rig.engine.connections_of(&users), [(name, connection)]);
+        assert_eq!(rig.engine.inspect().connections_of(&users), [(name, connection)]);
         assert_eq!(rig.engine.sessions.of_users(&users).len(), looked_at);
     }
 }

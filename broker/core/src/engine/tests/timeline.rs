@@ -8,7 +8,7 @@ use crate::codec::packet::*;
 use crate::engine::EngineConfig;
 
 fn told(rig: &Rig) -> Vec<String> {
-    let events = rig.engine.timeline(0).entries.into_iter().map(|entry| entry.event(""));
+    let events = rig.engine.inspect().timeline(0).entries.into_iter().map(|entry| entry.event(""));
     let name = |name: Option<String>| name.unwrap_or_default();
     events.map(|it| format!("{} {:?} {}", name(it.client_id), it.kind, it.reason)).collect()
 }

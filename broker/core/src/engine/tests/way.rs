@@ -53,7 +53,7 @@ fn fates(rig: &mut Rig, publish: &Publish<'_>) -> BTreeMap<String, Fate> {
     let mut visit = |one: Reception<'_>| {
         assert_eq!(fates.insert(one.holder.client_id.to_owned(), one.fate), None);
     };
-    assert_eq!(rig.engine.show_receivers(rig.now, &probe, 0, &mut visit), None);
+    assert_eq!(rig.engine.inspect().show_receivers(rig.now, &probe, 0, &mut visit), None);
     if let Some(state) = &rig.state {
         state.store.show_absent_receivers(rig.now, &probe, &rights(), &mut visit);
     }
@@ -159,10 +159,10 @@ fn admission_is_explained_as_it_then_happens() {
         let from = rig.connect_by(listener, Connect { user_name: Some("limited"), ..connect("p") });
         let author = Author { client_id: "p", username: Some("limited") };
         let message = publish(topic, qos, qos.as_u8().into(), payload);
-        let admission = rig.engine.try_admission(rig.now, author, listener, &message);
+        let admission = rig.engine.inspect().try_admission(rig.now, author, listener, &message);
         rig.send(from, &Packet::Publish(message));
         if let (Some(seconds), None) = (admission.delay_seconds, &admission.obstacle) {
-            let next = rig.engine.try_admission(rig.now, author, listener, &message);
+            let next = rig.engine.inspect().try_admission(rig.now, author, listener, &message);
             assert_eq!(next.obstacle, Some(Obstacle::DelayedFull));
             assert!(rig.received(subscriber).is_empty());
             rig.wait(u64::from(seconds) * 1_000);
@@ -202,7 +202,7 @@ fn a_survey_takes_bounded_steps_and_shows_every_subscription_once() {
         let (mut shown, mut next) = (Vec::new(), Some(0));
         while let Some(from) = next {
             let before = shown.len();
-            next = rig.engine.show_subscriptions(from, &mut shown);
+            next = rig.engine.inspect().show_subscriptions(from, &mut shown);
             assert!(shown.len() - before <= 1 + STEP_WORK / 200);
         }
         if is_durable {

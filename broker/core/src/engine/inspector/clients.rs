@@ -1,101 +1,64 @@
-//! An administrator lists, describes and disconnects clients, and deletes their sessions.
+//! Lists and describes clients.
 
 use std::borrow::Cow;
 
 use broker_admin_api::{
     ClientCounters, ClientDetail, ClientDrops, ClientPage, ClientSummary, ConnectionDetail,
-    DisconnectRequest, ListedClient,
+    ListedClient,
 };
 use broker_policy::realm;
 
-use super::Engine;
-use super::close::WillFate;
-use super::reason::Fault;
+use super::Inspector;
 use crate::connection::{AuthProof, Connection};
 use crate::durable_sessions::StoredQueue;
+use crate::engine::Engine;
 use crate::session::Session;
 use crate::session::inspect::{filters, queued, unix_seconds};
 use crate::types::{ConnectionId, Millis, ProtocolVersion};
 
-/// The facts about a connection that only the driver knows.
-pub trait ConnectionNames {
-    /// The name of the listener with this number.
-    fn listener_name(&self, listener: u8) -> Option<String>;
-}
-
-impl Engine {
+impl Inspector<'_> {
     /// One short step of a listing, which starts at 0. Gives the start of the next step. The page is
     /// offered every session once that exists from the first step to the last.
     pub fn list_clients(&self, from: usize, page: &mut ClientPage<'_>) -> Option<usize> {
-        page.offer_some(from..self.sessions.slot_count(), |slot| {
-            self.listed(self.sessions.get(slot.try_into().ok()?)?)
+        page.offer_some(from..self.0.sessions.slot_count(), |slot| {
+            self.listed(self.0.sessions.get(slot.try_into().ok()?)?)
         })
     }
 
     /// One session, if this engine has it. The messages of a durable one are in the session store.
-    /// The driver adds the connection's bytes and its certificate.
+    /// The driver adds the connection's listener name, byte counts and certificate.
     #[must_use]
-    pub fn client(
-        &self,
-        now: Millis,
-        client_id: &str,
-        names: &impl ConnectionNames,
-    ) -> Option<ClientDetail> {
-        let slot = self.sessions.slot_of(client_id)?;
-        let session = self.sessions.get(slot)?;
+    pub fn client(&self, now: Millis, client_id: &str) -> Option<ClientDetail> {
+        let slot = self.0.sessions.slot_of(client_id)?;
+        let session = self.0.sessions.get(slot)?;
         let ordinary = session.subscriptions.iter().map(|one| (&*one.filter, one.options));
         let listed = self.listed(session)?;
         let oldest = session.queue.iter().take(ClientDetail::QUEUE_MAX);
-        let connection = self.client_connection(session);
+        let connection = self.0.connections.of(session);
         Some(ClientDetail {
             drops: listed.drops(),
             summary: listed.summary(),
             session_expiry_seconds: session.expiry_seconds,
             will_topic: session.will.as_ref().map(|will| will.message.topic().to_owned()),
-            connection: connection.map(|connection| describe(now, session, connection, names)),
-            filters: filters(ordinary.chain(self.readers.of(slot).map(|reader| reader.listed()))),
+            connection: connection.map(|connection| describe(now, session, connection)),
+            filters: filters(ordinary.chain(self.0.readers.of(slot).map(|reader| reader.listed()))),
             queue: oldest.map(|delivery| queued(&delivery.message, delivery.qos)).collect(),
-            groups: self.policy.groups_of(session.identity.username.as_deref()),
+            groups: self.0.policy.groups_of(session.identity.username.as_deref()),
         })
     }
 
-    /// The connection of a client, if this engine has it.
+    /// A client's connection and the number of its listener, if the client is connected to this engine.
     #[must_use]
-    pub fn connection_of_client(&self, client_id: &str) -> Option<ConnectionId> {
-        let session = self.sessions.get(self.sessions.slot_of(client_id)?)?;
-        Some(self.client_connection(session)?.id)
-    }
-
-    /// Ends a client's connection with 0x98. Returns whether this engine had it.
-    pub fn disconnect_client(&mut self, now: Millis, request: &DisconnectRequest) -> bool {
-        let Some(id) = self.connection_of_client(&request.client_id) else { return false };
-        let will = if request.drop_will { WillFate::Dropped } else { WillFate::Published };
-        self.close(now, id, Some(Fault::Administrator), will);
-        true
-    }
-
-    /// Ends a client's connection with 0x98, and its session if that is in memory. The will is
-    /// published. Returns whether this engine had either. A durable session ends through the log.
-    pub fn delete_client(&mut self, now: Millis, client_id: &str) -> bool {
-        let request = DisconnectRequest { client_id: client_id.to_owned(), drop_will: false };
-        let was_connected = self.disconnect_client(now, &request);
-        let lives_here = |one: &Session| one.durable.is_none() && one.given_away().is_none();
-        let slot = self.sessions.slot_of(client_id);
-        let slot = slot.filter(|slot| self.sessions.get(*slot).is_some_and(lives_here));
-        let Some(slot) = slot else { return was_connected };
-        self.end_session(now, slot);
-        true
-    }
-
-    fn client_connection(&self, session: &Session) -> Option<&Connection> {
-        self.connections.at(session.connection?)
+    pub fn connection_of_client(&self, client_id: &str) -> Option<(ConnectionId, u8)> {
+        let session = self.0.sessions.get(self.0.sessions.slot_of(client_id)?)?;
+        self.0.connections.of(session).map(|it| (it.id, it.listener))
     }
 
     /// `None` for the remains of a session that lives elsewhere now, and for a caller's.
     fn listed<'a>(&'a self, session: &'a Session) -> Option<Listed<'a>> {
         let has_left = session.durable.is_some() && session.connection.is_none();
         let is_here = !has_left && session.has_claim();
-        is_here.then_some(Listed { engine: self, session })
+        is_here.then_some(Listed { engine: self.0, session })
     }
 }
 
@@ -121,7 +84,7 @@ impl Listed<'_> {
 
     fn drops(&self) -> ClientDrops {
         let (here, stored) = (*self.session.drops, self.stored().unwrap_or_default().drops);
-        let connection = self.engine.client_connection(self.session);
+        let connection = self.engine.connections.of(self.session);
         ClientDrops {
             queue_full: here.queue_full + stored.queue_full,
             expired: here.expired + stored.expired,
@@ -141,7 +104,7 @@ impl ListedClient for Listed<'_> {
     }
 
     fn address(&self) -> Option<Cow<'_, str>> {
-        let id = self.engine.client_connection(self.session)?.id;
+        let id = self.engine.connections.of(self.session)?.id;
         Some(self.engine.address_of(id)?.to_string().into())
     }
 
@@ -191,12 +154,7 @@ impl ListedClient for Listed<'_> {
     }
 }
 
-fn describe(
-    now: Millis,
-    session: &Session,
-    connection: &Connection,
-    names: &impl ConnectionNames,
-) -> ConnectionDetail {
+fn describe(now: Millis, session: &Session, connection: &Connection) -> ConnectionDetail {
     let protocol = match connection.version {
         ProtocolVersion::V31 => "3.1",
         ProtocolVersion::V311 => "3.1.1",
@@ -211,7 +169,7 @@ fn describe(
     };
     ConnectionDetail {
         protocol: protocol.to_owned(),
-        listener: names.listener_name(connection.listener),
+        listener: None,
         authentication: authentication.to_owned(),
         // The connection keeps one and a half times the Keep Alive.
         keep_alive_seconds: connection.keep_alive_millis / 1_500,

@@ -1,18 +1,18 @@
-//! Admission without a connection: of a message that is only explained, and of an administrator's.
+//! Dry runs of message admission and ACL checks, without a connection.
 
 use broker_config::stream_address::{AddressError, Start, StreamAddress};
 use broker_policy::realm::name_of;
 use broker_policy::{Action, Authorizer, Because, Explanation};
 
-use super::listener::ListenerRules as _;
-use super::publish::{CONTROL_PREFIX, expiry};
-use super::streams::inner_filter;
-use super::{Engine, reason};
+use super::Inspector;
 use crate::codec::packet::{Publish, PublishProperties};
 use crate::codec::{EncodeError, PublishFrame, ReasonCode};
-use crate::feed::EVENTS_PREFIX;
+use crate::engine::listener::ListenerRules as _;
+use crate::engine::publish::CONTROL_PREFIX;
+use crate::engine::streams::inner_filter;
+use crate::engine::{Engine, reason};
 use crate::router::{Author, Message};
-use crate::topic::{SYS_PREFIX, TopicError, TopicName};
+use crate::topic::{TopicError, TopicName};
 use crate::types::{Millis, ProtocolVersion, QoS};
 
 /// Why a message goes to no subscriber.
@@ -85,20 +85,20 @@ pub struct Admission {
     pub is_state_full: bool,
 }
 
-impl Engine {
+impl Inspector<'_> {
     /// What would happen to this PUBLISH of a client on a listener. It changes nothing.
     pub fn try_admission(
-        &mut self,
+        &self,
         now: Millis,
         author: Author<'_>,
         listener: u8,
         publish: &Publish<'_>,
     ) -> Admission {
-        let client = self.policy.authorizer(author.username, author.client_id);
+        let client = self.0.policy.authorizer(author.username, author.client_id);
         let (mut topic, mut delay_seconds) = (publish.topic.to_owned(), None);
-        let limit = self.config.rate_limit(&self.policy, author.username, listener);
+        let limit = self.0.config.rate_limit(&self.0.policy, author.username, listener);
         let by_quota = limit.map_or(u32::MAX, |limit| limit.packet_bytes_max());
-        let ban = self.bans.find(now, author.client_id, name_of(author.username), None);
+        let ban = self.0.bans.find(now, author.client_id, name_of(author.username), None);
         let ban = ban.map(|(kind, until)| Obstacle::Banned(reason::banned(kind, until)));
         let admitted = ban.map_or(Ok(()), Err).and_then(|()| {
             self.check_packet(publish, by_quota)?;
@@ -107,13 +107,13 @@ impl Engine {
                 return self.try_delay(&client, &Publish { topic: &topic, ..*publish });
             }
             let may =
-                Self::may_publish(&client, &topic) || client.is_asked(Action::Publish, &topic);
+                Engine::may_publish(&client, &topic) || client.is_asked(Action::Publish, &topic);
             match may && client.allows_flags(Action::Publish, &topic, publish.qos, publish.retain) {
                 true => Ok(()),
                 false => Err(denial(&client, &Publish { topic: &topic, ..*publish })),
             }
         });
-        let is_disk_low = self.durable.session_store().is_some_and(|store| store.is_disk_low());
+        let is_disk_low = self.0.durable.session_store().is_some_and(|store| store.is_disk_low());
         Admission {
             right: match client.allows_flags(Action::Publish, &topic, publish.qos, publish.retain) {
                 true => explain_publish(&client, &topic, delay_seconds),
@@ -122,7 +122,7 @@ impl Engine {
             topic,
             delay_seconds,
             obstacle: admitted.err(),
-            is_state_full: is_disk_low || !self.proposals().has_durable_room(None),
+            is_state_full: is_disk_low || !self.0.durable.has_capacity(&self.0.config, None),
         }
     }
 
@@ -168,9 +168,9 @@ impl Engine {
         text: &str,
     ) -> Result<(String, Explanation), Obstacle> {
         let address =
-            inner_filter(text, self.has_streams()).and(StreamAddress::parse(text)).transpose()?;
+            inner_filter(text, self.0.has_streams()).and(StreamAddress::parse(text)).transpose()?;
         let named = address.map_or(text, |address| address.filter);
-        let filter = self.config.own_filter(self.config.options(listener), named);
+        let filter = self.0.config.own_filter(self.0.config.options(listener), named);
         let filter = filter.unwrap_or_else(|| named.to_owned());
         let is_replay = address.is_some_and(|it| {
             it.group.is_some() || it.start.is_some_and(|start| start != Start::New)
@@ -184,46 +184,17 @@ impl Engine {
         Ok((filter, explanation))
     }
 
-    /// The message that an administrator publishes, with the expiry that the configuration allows.
-    ///
-    /// # Errors
-    /// Its topic is reserved, or no client could send it.
-    pub fn admit_for_administrator(
-        &mut self,
-        now: Millis,
-        publish: &Publish<'_>,
-    ) -> Result<Message, Obstacle> {
-        let (mut publish, topic) = (*publish, publish.topic);
-        let is_below = |prefix: &str| topic.starts_with(prefix.trim_end_matches('/'));
-        let reserved = [CONTROL_PREFIX, SYS_PREFIX, EVENTS_PREFIX, "$share", "$delayed"];
-        if reserved.into_iter().any(is_below) {
-            return Err(Obstacle::Reserved);
-        }
-        self.check_packet(&publish, u32::MAX)?;
-        let listeners = &self.config.listeners;
-        if !listeners.is_empty() && !listeners.iter().any(|it| it.takes_payload(publish.payload)) {
-            return Err(Obstacle::PayloadTooLarge);
-        }
-        let (seconds, max) = (
-            &mut publish.properties.message_expiry_seconds,
-            self.config.mqtt.message_expiry_max_seconds,
-        );
-        if max != 0 {
-            *seconds = Some(seconds.map_or(max, |seconds| seconds.min(max)));
-        }
-        let expires_at = match publish.retain {
-            true => self.outputs().retained_expiry(now, &publish),
-            false => expiry(now, &publish),
-        };
-        Ok(Message::new(&publish, expires_at)?)
-    }
-
     /// The limits that the decoder applies.
-    fn check_packet(&self, publish: &Publish<'_>, by_quota: u32) -> Result<(), Obstacle> {
-        TopicName::parse(publish.topic, self.config.mqtt.topic_levels_max as usize)?;
+    pub(in crate::engine) fn check_packet(
+        &self,
+        publish: &Publish<'_>,
+        by_quota: u32,
+    ) -> Result<(), Obstacle> {
+        TopicName::parse(publish.topic, self.0.config.mqtt.topic_levels_max as usize)?;
         let mut frame = PublishFrame::new();
         frame.encode(publish, ProtocolVersion::V5)?;
-        let (bytes, max) = (frame.packet_bytes(), self.config.mqtt.packet_bytes_max.min(by_quota));
+        let (bytes, max) =
+            (frame.packet_bytes(), self.0.config.mqtt.packet_bytes_max.min(by_quota));
         if bytes > max as usize { Err(Obstacle::PacketTooLarge { bytes, max }) } else { Ok(()) }
     }
 
@@ -234,33 +205,36 @@ impl Engine {
         publish: &Publish<'_>,
         topic: &mut String,
     ) -> Result<Option<u32>, Obstacle> {
-        let options = self.config.options(listener);
-        let mounted = self.config.topic_on(options, publish, publish.topic);
+        let options = self.0.config.options(listener);
+        let mounted = self.0.config.topic_on(options, publish, publish.topic);
         let mounted = mounted.map_err(|reason_code| match reason_code {
             ReasonCode::QoSNotSupported => Obstacle::QoS,
             ReasonCode::RetainNotSupported => Obstacle::Retain,
             _ => Obstacle::MountPoint,
         })?;
-        *topic = self.config.rewritten_topic(&mounted).unwrap_or_else(|| mounted.into_owned());
+        *topic = self.0.config.rewritten_topic(&mounted).unwrap_or_else(|| mounted.into_owned());
         options.takes_payload(publish.payload).then_some(()).ok_or(Obstacle::PayloadTooLarge)?;
-        if !self.config.is_delayed(topic) {
+        if !self.0.config.is_delayed(topic) {
             return Ok(None);
         }
-        let seconds_max = self.config.delayed.seconds_max;
-        let (seconds, real) = self.config.delay_of(topic).ok_or(Obstacle::Delay { seconds_max })?;
+        let seconds_max = self.0.config.delayed.seconds_max;
+        let (seconds, real) =
+            self.0.config.delay_of(topic).ok_or(Obstacle::Delay { seconds_max })?;
         *topic = real.into_owned();
         Ok(Some(seconds))
     }
 
     fn try_delay(&self, client: &Authorizer, publish: &Publish<'_>) -> Result<(), Obstacle> {
-        if !Self::may_delay(client, publish) {
+        if !Engine::may_delay(client, publish) {
             return Err(denial(client, publish));
         }
         let bytes = Message::new(publish, Millis::NEVER)?.bytes() as u64;
-        let store = self.durable.session_store().filter(|_| publish.qos != QoS::AtMostOnce);
+        let store = self.0.durable.session_store().filter(|_| publish.qos != QoS::AtMostOnce);
         let has_room = match store {
-            Some(store) => !store.is_disk_low() && store.may_delay(bytes, self.config.delayed.kept),
-            None => self.has_delayed_room(bytes),
+            Some(store) => {
+                !store.is_disk_low() && store.may_delay(bytes, self.0.config.delayed.kept)
+            }
+            None => self.0.has_delayed_room(bytes),
         };
         has_room.then_some(()).ok_or(Obstacle::DelayedFull)
     }

@@ -1,105 +1,97 @@
-//! An administrator lists and ends Subscriptions, and asks who would get a message. A survey starts at
-//! 0, and each step returns the start of the next one.
+//! Lists subscriptions, and predicts which sessions would receive a message.
 
 use broker_policy::Action;
 
-use super::Engine;
-use super::deliver::queue_limits;
-use super::frames::{Encoding, Frames, mount_bytes};
-use super::parts::Deliveries;
-use super::sys::is_of_broker;
+use super::Inspector;
 use crate::codec::packet::{Publish, SubscriptionOptions};
 use crate::connection::Connection;
-use crate::session::{Session, SessionSlot, Sessions};
+use crate::engine::Engine;
+use crate::engine::deliver::queue_limits;
+use crate::engine::frames::{Encoding, Frames, mount_bytes};
+use crate::engine::sys::is_of_broker;
+use crate::scan::Scan;
+use crate::session::{Session, SessionSlot};
 use crate::survey::{Holder, STEP_WORK, SubscriptionVisitor, show};
 use crate::types::{Millis, QoS};
 use crate::way::{Fate, Probe, Reception};
 
-impl Engine {
+impl Inspector<'_> {
     /// Shows Subscriptions of sessions in memory. The session store shows the durable ones.
     pub fn show_subscriptions(
         &self,
         from: usize,
         visitor: &mut impl SubscriptionVisitor,
     ) -> Option<usize> {
-        self.sessions.step(from, |slot, session| {
+        self.scan(from, |slot, session| {
             if session.durable.is_some() || visitor.is_done_at(session.client_id.as_str()) {
                 return 0;
             }
             let all = session.in_flight.deliveries().chain(session.queue.iter());
             let shares = all.map(|delivery| delivery.share.as_deref());
-            let readers = self.readers.of(slot).map(|reader| reader.listed());
+            let readers = self.0.readers.of(slot).map(|reader| reader.listed());
             show(session.as_holder(), session.filters().chain(readers), shares, visitor)
         })
-    }
-
-    /// Ends a Subscription without a word to its client. Returns whether this engine had it. That of a
-    /// durable session ends in the replicated state a little later.
-    pub fn delete_subscription(&mut self, now: Millis, client_id: &str, filter: &str) -> bool {
-        let Some(slot) = self.sessions.slot_of(client_id) else { return false };
-        let session = self.sessions.get(slot).filter(|session| session.is_served_here());
-        let Some(at) = session.and_then(|session| session.subscription(filter)) else {
-            return self.end_reader(now, slot, filter);
-        };
-        self.remove_subscription(now, slot, at);
-        true
-    }
-
-    /// The number of the listener that a client is connected to.
-    #[must_use]
-    pub fn listener_of(&self, client_id: &str) -> Option<u8> {
-        let session = self.sessions.get(self.sessions.slot_of(client_id)?)?;
-        Some(self.connections.at(session.connection?)?.listener)
     }
 
     /// Shows what sessions in memory and connected durable ones would do with a message. It changes
     /// nothing. It makes no route, whose cost grows with the number of receivers.
     pub fn show_receivers(
-        &mut self,
+        &self,
         now: Millis,
         probe: &Probe,
         from: usize,
         visit: &mut impl FnMut(Reception<'_>),
     ) -> Option<usize> {
-        let (publish, deliveries) = (probe.message.publish()?, self.deliveries());
-        let deliveries = &deliveries;
-        let mut rehearsal =
-            Rehearsal { now, probe, publish, deliveries, frames: Frames::default() };
-        deliveries.sessions.step(from, |slot, session| {
+        let (publish, engine) = (probe.message.publish()?, self.0);
+        let mut dry_run = DryRun { now, probe, publish, engine, frames: Frames::default() };
+        self.scan(from, |_, session| {
             let held = session.filters().filter(|(filter, _)| session.may_hold(filter));
-            let decide = |_: &str, subscribed| rehearsal.decide(slot, session, subscribed);
+            let decide = |_: &str, subscribed| dry_run.decide(session, subscribed);
             probe.show(publish.topic, session.as_holder(), held, decide, visit)
         })
     }
+
+    /// Visits one batch of this engine's sessions. `visit` returns the work that it has done.
+    fn scan(
+        &self,
+        from: usize,
+        mut visit: impl FnMut(SessionSlot, &Session) -> usize,
+    ) -> Option<usize> {
+        let scan = Scan::new(from..self.0.sessions.slot_count()).advance(STEP_WORK, |slot| {
+            let session = self.0.sessions.get(slot as SessionSlot).filter(|it| it.is_served_here());
+            session.map_or(0, |session| visit(slot as SessionSlot, session))
+        });
+        scan.cursor()
+    }
 }
 
-/// Asks what [`Deliveries::deliver_one`] and the state ask, in the same order.
-struct Rehearsal<'a> {
+/// Runs the checks of `Deliveries::deliver_one` and of the replicated state, in the same order.
+struct DryRun<'a> {
     now: Millis,
     probe: &'a Probe,
     publish: Publish<'a>,
-    deliveries: &'a Deliveries<'a>,
+    engine: &'a Engine,
     frames: Frames,
 }
 
-impl Rehearsal<'_> {
-    fn decide(&mut self, slot: SessionSlot, session: &Session, subscribed: QoS) -> (QoS, Fate) {
-        let (deliveries, Publish { topic, qos, .. }) = (self.deliveries, self.publish);
+impl DryRun<'_> {
+    fn decide(&mut self, session: &Session, subscribed: QoS) -> (QoS, Fate) {
+        let (engine, Publish { topic, qos, .. }) = (self.engine, self.publish);
         let qos = match session.durable {
-            None => deliveries.config.sent_qos(qos, subscribed),
+            None => engine.config.sent_qos(qos, subscribed),
             Some(_) if is_of_broker(topic) => QoS::AtMostOnce,
             Some(_) => qos.min(subscribed),
         };
         if let Some(denial) = Fate::unless_allowed(&session.authorizer, Action::Receive, topic) {
             return (qos, denial);
         }
-        let connection = session.connection.and_then(|slot| deliveries.connections.at(slot));
+        let connection = engine.connections.of(session);
         let fate = match connection.filter(|connection| connection.is_open()) {
             None if qos == QoS::AtMostOnce => Fate::AwayAtQoS0,
             None => self.refusal(session).unwrap_or(Fate::Away),
             Some(connection) => self
                 .obstacle(session, connection, qos)
-                .unwrap_or_else(|| self.connected(slot, session, connection, qos)),
+                .unwrap_or_else(|| self.connected(session, connection, qos)),
         };
         (qos, fate)
     }
@@ -107,7 +99,7 @@ impl Rehearsal<'_> {
     /// What stands between the message and this connection, however much room the session has.
     fn obstacle(&mut self, session: &Session, connection: &Connection, qos: QoS) -> Option<Fate> {
         let (client, topic) = (&session.authorizer, self.publish.topic);
-        let config = self.deliveries.config;
+        let config = &self.engine.config;
         let Some(mount_bytes) = mount_bytes(config, connection.listener, topic) else {
             return Some(Fate::OutsideMountPoint);
         };
@@ -124,14 +116,8 @@ impl Rehearsal<'_> {
         }
     }
 
-    fn connected(
-        &self,
-        slot: SessionSlot,
-        session: &Session,
-        connection: &Connection,
-        qos: QoS,
-    ) -> Fate {
-        let (config, window) = (self.deliveries.config, connection.send_window);
+    fn connected(&self, session: &Session, connection: &Connection, qos: QoS) -> Fate {
+        let (config, window) = (&self.engine.config, connection.send_window);
         let is_behind = connection.owed_bytes() > config.mqtt.output_bytes_max as usize;
         if qos == QoS::AtMostOnce {
             return if is_behind { Fate::SlowConsumer } else { Fate::Sent };
@@ -145,7 +131,8 @@ impl Rehearsal<'_> {
             });
         }
         let is_kept = session.is_persistent() || config.may_fill_by_bytes(window);
-        match has_room && (!is_kept || self.deliveries.may_keep(slot, self.probe.message.bytes())) {
+        let may_keep = config.may_keep(&self.engine.counters, session, self.probe.message.bytes());
+        match has_room && (!is_kept || may_keep) {
             true => Fate::Sent,
             false => self.refusal(session).unwrap_or(Fate::Behind),
         }
@@ -153,40 +140,21 @@ impl Rehearsal<'_> {
 
     /// Why the session's queue would not take the message.
     fn refusal(&self, session: &Session) -> Option<Fate> {
-        let (deliveries, bytes) = (self.deliveries, self.probe.message.bytes());
+        let (engine, bytes) = (self.engine, self.probe.message.bytes());
         if session.durable.is_some() {
-            let store = deliveries.durable.session_store()?;
+            let store = engine.durable.session_store()?;
             return store.refusal(self.now, session.client_id.as_str(), self.probe);
         }
-        if !session.queue.takes(bytes, queue_limits(deliveries.config)) {
+        if !session.queue.takes(bytes, queue_limits(&engine.config)) {
             return Some(Fate::QueueFull);
         }
-        (!deliveries.may_queue_in_total(bytes)).then_some(Fate::MemoryFull)
-    }
-}
-
-impl Sessions {
-    /// Visits sessions until the work that `visit` returns is that of a step.
-    fn step(
-        &self,
-        from: usize,
-        mut visit: impl FnMut(SessionSlot, &Session) -> usize,
-    ) -> Option<usize> {
-        let mut work = 0;
-        for at in from..self.slot_count() {
-            if work >= STEP_WORK {
-                return Some(at);
-            }
-            let session = self.get(at as SessionSlot).filter(|session| session.is_served_here());
-            work += 1 + session.map_or(0, |session| visit(at as SessionSlot, session));
-        }
-        None
+        (!engine.config.may_queue_in_total(&engine.counters, bytes)).then_some(Fate::MemoryFull)
     }
 }
 
 impl Session {
     /// False for the remains of a session that lives elsewhere now.
-    fn is_served_here(&self) -> bool {
+    pub(in crate::engine) fn is_served_here(&self) -> bool {
         self.given_away().is_none() && (self.durable.is_none() || self.connection.is_some())
     }
 

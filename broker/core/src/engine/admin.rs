@@ -1,0 +1,127 @@
+//! Admin API commands that change an engine: disconnect, delete, publish, and erase a user's data.
+
+use broker_admin_api::{DisconnectRequest, PersonRequest};
+
+use super::close::WillFate;
+use super::listener::ListenerRules as _;
+use super::publish::{CONTROL_PREFIX, expiry};
+use super::reason::Fault;
+use super::{Engine, Obstacle};
+use crate::codec::packet::Publish;
+use crate::feed::EVENTS_PREFIX;
+use crate::person::{STEP_WORK, has_topic, is_user};
+use crate::router::Message;
+use crate::scan::Scan;
+use crate::session::{Session, SessionSlot};
+use crate::topic::SYS_PREFIX;
+use crate::types::Millis;
+
+impl Engine {
+    /// Ends a client's connection with 0x98. Returns whether this engine had it.
+    pub fn disconnect_client(&mut self, now: Millis, request: &DisconnectRequest) -> bool {
+        let found = self.inspect().connection_of_client(&request.client_id);
+        let Some((id, _)) = found else { return false };
+        let will = if request.drop_will { WillFate::Dropped } else { WillFate::Published };
+        self.close(now, id, Some(Fault::Administrator), will);
+        true
+    }
+
+    /// Ends a client's connection with 0x98, and its session if that is in memory. The will is
+    /// published. Returns whether this engine had either. A durable session ends through the log.
+    pub fn delete_client(&mut self, now: Millis, client_id: &str) -> bool {
+        let request = DisconnectRequest { client_id: client_id.to_owned(), drop_will: false };
+        let was_connected = self.disconnect_client(now, &request);
+        let lives_here = |one: &Session| one.durable.is_none() && one.given_away().is_none();
+        let slot = self.sessions.slot_of(client_id);
+        let slot = slot.filter(|slot| self.sessions.get(*slot).is_some_and(lives_here));
+        let Some(slot) = slot else { return was_connected };
+        self.end_session(now, slot);
+        true
+    }
+
+    /// Ends a Subscription without a word to its client. Returns whether this engine had it. That of a
+    /// durable session ends in the replicated state a little later.
+    pub fn delete_subscription(&mut self, now: Millis, client_id: &str, filter: &str) -> bool {
+        let Some(slot) = self.sessions.slot_of(client_id) else { return false };
+        let session = self.sessions.get(slot).filter(|session| session.is_served_here());
+        let Some(at) = session.and_then(|session| session.subscription(filter)) else {
+            return self.end_reader(now, slot, filter);
+        };
+        self.remove_subscription(now, slot, at);
+        true
+    }
+
+    /// The message that an administrator publishes, with the expiry that the configuration allows.
+    ///
+    /// # Errors
+    /// Its topic is reserved, or no client could send it.
+    pub fn admit_for_administrator(
+        &mut self,
+        now: Millis,
+        publish: &Publish<'_>,
+    ) -> Result<Message, Obstacle> {
+        let (mut publish, topic) = (*publish, publish.topic);
+        let is_below = |prefix: &str| topic.starts_with(prefix.trim_end_matches('/'));
+        let reserved = [CONTROL_PREFIX, SYS_PREFIX, EVENTS_PREFIX, "$share", "$delayed"];
+        if reserved.into_iter().any(is_below) {
+            return Err(Obstacle::Reserved);
+        }
+        self.inspect().check_packet(&publish, u32::MAX)?;
+        let listeners = &self.config.listeners;
+        if !listeners.is_empty() && !listeners.iter().any(|it| it.takes_payload(publish.payload)) {
+            return Err(Obstacle::PayloadTooLarge);
+        }
+        let (seconds, max) = (
+            &mut publish.properties.message_expiry_seconds,
+            self.config.mqtt.message_expiry_max_seconds,
+        );
+        if max != 0 {
+            *seconds = Some(seconds.map_or(max, |seconds| seconds.min(max)));
+        }
+        let expires_at = match publish.retain {
+            true => self.outputs().retained_expiry(now, &publish),
+            false => expiry(now, &publish),
+        };
+        Ok(Message::new(&publish, expires_at)?)
+    }
+
+    /// Erases what [`super::Inspector::messages_of`] finds, and ends the user's connections and sessions without
+    /// their wills. Erases its timeline too. Returns the start of the next step.
+    pub fn forget(&mut self, now: Millis, person: &PersonRequest, from: usize) -> Option<usize> {
+        if from == 0 {
+            self.forget_delayed(person);
+        }
+        let scan = Scan::new(from..self.sessions.slot_count()).advance(STEP_WORK, |slot| {
+            let Some(session) = self.sessions.get_mut(slot as SessionSlot) else { return 0 };
+            let work = session.queue.len();
+            // The user's own queue too: a shared subscription would hand it on.
+            if let Some(queue) = session.queue.written() {
+                for gone in queue.take(|one| has_topic(person, one.message.topic())) {
+                    self.counters.queued_messages -= 1;
+                    self.counters.queued_bytes -= gone.message.bytes() as u64;
+                }
+            }
+            if is_user(person, session.identity.username.as_deref()) {
+                self.end_without_will(now, slot as SessionSlot);
+            }
+            work
+        });
+        // Last, because the ends of the user's connections are events too.
+        if scan.cursor().is_none() {
+            self.timeline.forget(&person.username);
+        }
+        scan.cursor()
+    }
+
+    fn end_without_will(&mut self, now: Millis, slot: SessionSlot) {
+        let Some(session) = self.sessions.get_mut(slot) else { return };
+        self.durable.drop_will(session);
+        let lives_here = session.durable.is_none() && session.given_away().is_none();
+        if let Some(connection) = session.connection.and_then(|at| self.connections.at(at)) {
+            self.close(now, connection.id, Some(Fault::Administrator), WillFate::Dropped);
+        }
+        if lives_here {
+            self.end_session(now, slot);
+        }
+    }
+}

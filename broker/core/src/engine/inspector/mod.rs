@@ -1,0 +1,109 @@
+//! Read-only admin queries. A query over all sessions runs in batches: it starts at cursor 0, and each
+//! call returns the next cursor.
+
+mod clients;
+mod dry_run;
+mod subscriptions;
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use broker_admin_api::{MessagePlace, PersonRequest};
+
+pub use dry_run::{Admission, Obstacle};
+
+use super::Engine;
+use super::delayed::Held;
+use crate::connection::Keeper;
+use crate::person::{Found, STEP_WORK, has_topic, is_user};
+use crate::router::Message;
+use crate::scan::Scan;
+use crate::session::SessionSlot;
+use crate::survey::{DELAYED_STEP, DelayedKey, HeldMessage};
+use crate::timeline::Portion;
+use crate::types::{ClientId, ConnectionId};
+
+/// A read-only view of an engine, from [`Engine::inspect`].
+#[derive(Debug, Clone, Copy)]
+pub struct Inspector<'a>(pub(super) &'a Engine);
+
+impl<'e> Inspector<'e> {
+    /// The Client Identifier of a connection that is open, or that waits for its CONNACK.
+    #[must_use]
+    pub fn client_id_of(self, id: ConnectionId) -> Option<&'e ClientId> {
+        let connection = self.0.connections.get(id)?;
+        match connection.stage.pending() {
+            Some(pending) => Some(&pending.client_id),
+            None => Some(&self.0.sessions.get(connection.session?)?.client_id),
+        }
+    }
+
+    /// The user's messages in the step that starts at `from`, and the start of the next step.
+    /// A search starts at 0.
+    #[must_use]
+    pub fn messages_of(&self, person: &PersonRequest, from: usize) -> (Found, Option<usize>) {
+        let mut found = Found::new();
+        if from == 0 {
+            let delayed = self.0.delayed.of(person);
+            found.extend(delayed.map(|one| (MessagePlace::Delayed, Arc::new(one.clone()))));
+        }
+        let scan = Scan::new(from..self.0.sessions.slot_count()).advance(STEP_WORK, |slot| {
+            let Some(session) = self.0.sessions.get(slot as SessionSlot) else { return 0 };
+            if is_user(person, session.identity.username.as_deref()) {
+                let all = session.in_flight.deliveries().chain(session.queue.iter());
+                found.extend(all.map(|one| (MessagePlace::Queued, Arc::clone(&one.message))));
+                let is_stored = session.durable.as_ref().is_some_and(|view| view.has_will);
+                let will =
+                    session.will.as_ref().filter(|will| !is_stored && will.keeper != Keeper::State);
+                found.extend(will.map(|will| (MessagePlace::Will, Arc::new(will.message.clone()))));
+            } else {
+                let messages = session.queue.iter().map(|one| &one.message);
+                let own = messages.filter(|message| has_topic(person, message.topic()));
+                found.extend(own.map(|one| (MessagePlace::QueuedForOthers, Arc::clone(one))));
+            }
+            session.queue.len()
+        });
+        (found, scan.cursor())
+    }
+
+    /// The step of a reading of the timeline that starts at `from`. A reading starts at 0.
+    #[must_use]
+    pub fn timeline(&self, from: u64) -> Portion {
+        self.0.timeline.portion(from)
+    }
+
+    /// The connections of these users. The empty name stands for clients without one.
+    pub fn connections_of<'a>(&self, users: &'a HashSet<String>) -> Vec<(&'a str, ConnectionId)> {
+        let found = self.0.sessions.of_users(users).into_iter().filter_map(|session| {
+            let user = users.get(session.identity.username.as_deref().unwrap_or_default())?;
+            Some((user.as_str(), self.0.connections.at(session.connection?)?.id))
+        });
+        found.collect()
+    }
+
+    /// Whether the gate looks at the messages of a topic.
+    #[must_use]
+    pub fn is_checked(&self, topic: &str) -> bool {
+        self.0.gating.gate.as_ref().is_some_and(|gate| gate.checks(topic).is_some())
+    }
+
+    /// Shows some delayed messages from `first` on, and returns the key of the next one.
+    pub fn show_delayed(
+        &self,
+        first: DelayedKey,
+        visit: &mut impl FnMut(HeldMessage<'_>),
+    ) -> Option<DelayedKey> {
+        let mut rest = self.0.delayed.messages.range(first..);
+        for (key, Held { message, client_id, username }) in rest.by_ref().take(DELAYED_STEP) {
+            let (client_id, username) = (client_id.as_str(), username.as_deref());
+            visit(HeldMessage { key: *key, message, client_id, username });
+        }
+        rest.next().map(|(key, _)| *key)
+    }
+
+    /// One delayed message.
+    #[must_use]
+    pub fn delayed_message(&self, key: DelayedKey) -> Option<&Message> {
+        self.0.delayed.messages.get(&key).map(|held| &held.message)
+    }
+}
