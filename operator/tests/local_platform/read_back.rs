@@ -56,7 +56,7 @@ async fn unreadable_users_and_acls_keep_the_records_of_a_real_broker_including_q
             jitter: 0.0,
         })
     };
-    let (mut user, mut acl) = (desk.object("user", "pump-17"), desk.object("acl", "pumps"));
+    let (mut user, mut acl) = (desk.object("mqu", "pump-17"), desk.object("mqa", "pumps"));
     let intact = compile(&mut start(), &user, &acl);
 
     for field in ["groups", "clientIDs", "quotas"] {
