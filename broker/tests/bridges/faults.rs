@@ -136,7 +136,7 @@ fn nothing_is_lost_when_either_broker_is_killed() {
 
 #[test]
 fn messages_wait_on_disk_while_mosquitto_is_out_of_reach() {
-    let Some(far) = RealMosquitto::start("") else { return };
+    let Some(far) = real_mosquitto("") else { return };
     let link = Proxy::start(&far.address.to_string());
     let mut near =
         bridged(TOPICS, &format!("address = 'mqtt://{}'\nprotocol = '3.1.1'", link.address()));
@@ -154,7 +154,7 @@ fn messages_wait_on_disk_while_mosquitto_is_out_of_reach() {
 
 #[test]
 fn another_broker_of_the_cluster_takes_the_bridge_over() {
-    let Some(far) = RealMosquitto::start("") else { return };
+    let Some(far) = real_mosquitto("") else { return };
     let brokers = Broker::cluster(3);
     eventually("the level is raised", || {
         brokers.iter().all(|it| it.status().cluster_feature_level >= 5)
@@ -188,9 +188,9 @@ fn another_broker_of_the_cluster_takes_the_bridge_over() {
 
 #[test]
 fn the_queue_drains_on_a_full_disk_while_incoming_messages_wait() {
-    let Some(far) = RealMosquitto::start("") else { return };
+    let Some(far) = real_mosquitto("") else { return };
     let (link, mut near) = (Proxy::start(&far.address.to_string()), Alone::new(""));
-    let Some(disk) = SmallDisk::mount(&near.folder.path().join("data")) else { return };
+    let Some(disk) = SmallDisk::mount(&near.path("data")) else { return };
     let remote = format!("address = 'mqtt://{}'\ninflight_max = 1", link.address());
     start_with_bridge(&mut near, TOPICS, &remote);
     until_state(near.address, "state", "1");

@@ -42,7 +42,7 @@ fn keeps_retain(here: SocketAddr, there: SocketAddr) {
 #[test]
 fn messages_cross_once_with_prefixes_qos_and_retain_in_every_version() {
     for (version, is_private) in [("5.0", true), ("3.1.1", true), ("3.1", true), ("3.1.1", false)] {
-        let Some(far) = RealMosquitto::start("") else { return };
+        let Some(far) = real_mosquitto("") else { return };
         let remote = format!(
             "address = 'mqtt://{}'\nprotocol = '{version}'\ntry_private = {is_private}",
             far.address
@@ -58,7 +58,7 @@ fn messages_cross_once_with_prefixes_qos_and_retain_in_every_version() {
 /// thin-edge.io tests its connection in this way.
 #[test]
 fn a_message_that_returns_under_another_local_topic_is_delivered() {
-    let Some(far) = RealMosquitto::start("") else { return };
+    let Some(far) = real_mosquitto("") else { return };
     let line = |direction, local| {
         format!(
             "{{direction = '{direction}', filter = '#', qos = 1, local_prefix = '{local}/', \
@@ -89,7 +89,7 @@ fn mosquitto_connects_as_a_bridge() {
              bridge_protocol_version {version}\ntopic # both 2 here/ there/\ntopic ready in 2",
             there.address
         );
-        let Some(here) = RealMosquitto::start(&lines) else { return };
+        let Some(here) = real_mosquitto(&lines) else { return };
         until_state(here.address, "$SYS/broker/connection/edge/state", "1");
         until_state(here.address, "ready", "1");
         crosses_once_each_way(here.address, there.address);
@@ -100,7 +100,7 @@ fn mosquitto_connects_as_a_bridge() {
 #[test]
 fn a_restart_does_not_replace_a_queued_retained_value_by_the_far_sides_old_one() {
     for version in ["5.0", "3.1.1"] {
-        let Some(far) = RealMosquitto::start("") else { return };
+        let Some(far) = real_mosquitto("") else { return };
         let link = Proxy::start(&far.address.to_string());
         let remote = format!("address = 'mqtt://{}'\nprotocol = '{version}'", link.address());
         let mut near = bridged(BOTH, &remote);
@@ -129,7 +129,7 @@ fn a_restart_does_not_replace_a_queued_retained_value_by_the_far_sides_old_one()
 #[test]
 fn a_connection_section_bridges_and_tells_both_sides_its_state() {
     const STATE: &str = "$SYS/broker/connection/edge/state";
-    let Some(far) = RealMosquitto::start("") else { return };
+    let Some(far) = real_mosquitto("") else { return };
     let (link, mut near) = (Proxy::start(&far.address.to_string()), Mosquitto::new());
     let config = format!(
         "listener PORT 127.0.0.1\nallow_anonymous true\nconnection up\naddress {}\n\
@@ -152,7 +152,7 @@ fn a_connection_section_bridges_and_tells_both_sides_its_state() {
 
 #[test]
 fn properties_qos_0_and_large_payloads_cross_and_the_will_is_published() {
-    let Some(far) = RealMosquitto::start("") else { return };
+    let Some(far) = real_mosquitto("") else { return };
     let remote = format!(
         "address = 'mqtt://{}'\n[bridge.will]\ntopic = 'there/will'\npayload = 'gone'",
         far.address
@@ -188,7 +188,7 @@ fn a_message_that_the_far_side_refuses_is_a_dead_letter_and_the_next_one_crosses
         ("message_size_limit", "5.0", "far side refused"),
         ("max_packet_size", "3.1.1", "the connection ended 5 times"),
     ] {
-        let Some(far) = RealMosquitto::start(&format!("{limit} 500")) else { return };
+        let Some(far) = real_mosquitto(&format!("{limit} 500")) else { return };
         let link = Proxy::start(&far.address.to_string());
         let remote = format!("address = 'mqtt://{}'\nprotocol = '{version}'", link.address());
         let near = bridged(BOTH, &remote);
@@ -207,7 +207,7 @@ fn a_message_that_the_far_side_refuses_is_a_dead_letter_and_the_next_one_crosses
 
 #[test]
 fn an_incoming_message_that_is_too_large_is_a_dead_letter() {
-    let Some(far) = RealMosquitto::start("") else { return };
+    let Some(far) = real_mosquitto("") else { return };
     let near = bridged(BOTH, &format!("address = 'mqtt://{}'", far.address));
     let (mut dead, mut here) =
         (Watcher::new(near.address, "dead-letter/link"), Watcher::new(near.address, "here/#"));
@@ -218,8 +218,7 @@ fn an_incoming_message_that_is_too_large_is_a_dead_letter() {
 
 #[test]
 fn the_second_address_serves_until_the_first_is_back() {
-    let (Some(mut first), Some(second)) = (RealMosquitto::start(""), RealMosquitto::start(""))
-    else {
+    let (Some(mut first), Some(second)) = (real_mosquitto(""), real_mosquitto("")) else {
         return;
     };
     let near = bridged(
@@ -229,7 +228,7 @@ fn the_second_address_serves_until_the_first_is_back() {
     first.kill();
     publish(near.address, &[retained("here/a", "1")]);
     until_state(second.address, "there/a", "1");
-    first.restart();
+    first.listen(&["-c", "m.conf"]).unwrap();
     publish(first.address, &[retained("there/b", "2")]);
     until_state(near.address, "here/b", "2");
 }
@@ -242,7 +241,7 @@ fn tls_checks_the_name_of_the_host() {
     let listener = |host| {
         format!("listener {port} {host}\ncertfile {files}/tls.crt\nkeyfile {files}/tls.key\n")
     };
-    let Some(far) = RealMosquitto::start(&["127.0.0.1", "127.0.0.2"].map(listener).concat()) else {
+    let Some(far) = real_mosquitto(&["127.0.0.1", "127.0.0.2"].map(listener).concat()) else {
         return;
     };
     let near = bridged(BOTH, &format!("address = 'mqtts://127.0.0.1:{port}'\nca_dir = '{files}'"));
@@ -261,7 +260,7 @@ fn an_appliance_is_trusted_by_its_own_certificate_and_takes_one_of_version_1() {
         openssl req -new -x509 -nodes -newkey rsa:2048 -keyout own.key -out own.crt -subj /CN=appliance"
     ) else { return };
     let (port, files) = (free_port(), openssl.folder().display());
-    let Some(far) = RealMosquitto::start(&format!(
+    let Some(far) = real_mosquitto(&format!(
         "listener {port} 127.0.0.1\ncertfile {files}/own.crt\nkeyfile {files}/own.key\n\
          cafile {files}/ca.crt\nrequire_certificate true"
     )) else {

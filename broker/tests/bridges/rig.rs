@@ -2,65 +2,37 @@
 
 use std::collections::VecDeque;
 use std::net::{SocketAddr, TcpStream};
-use std::process::{Command, Stdio};
 
 use broker_core::codec::packet::{Publish, PublishProperties};
 use mqtt_client::{
     Ack, BlockingConnection, Options, Packet, PacketId, ProtocolVersion::V5, QoS, request,
 };
-use test_kit::{Process, free_port};
+use test_kit::Launcher;
 
 use crate::support::alone::Alone;
 use crate::support::client::connect_tcp;
 use crate::support::eventually;
 
-/// The real Mosquitto.
-pub(crate) struct RealMosquitto {
-    pub(crate) address: SocketAddr,
-    child: Process,
-    folder: tempfile::TempDir,
-}
-
-impl RealMosquitto {
-    /// Starts it with these lines after its first listener. Returns `None` if it is not installed.
-    pub(crate) fn start(lines: &str) -> Option<Self> {
-        let (folder, port) = (tempfile::tempdir().unwrap(), free_port());
-        let config = format!(
-            "user root\nallow_anonymous true\nmax_queued_messages 1000000\n\
-             set_tcp_nodelay true\nlistener {port} 127.0.0.1\n{lines}\n"
-        );
-        std::fs::write(folder.path().join("mosquitto.conf"), config).unwrap();
-        let mut child = Self::spawn(&folder)?;
-        let address = SocketAddr::from(([127, 0, 0, 1], port));
-        child.until_listening(address).unwrap();
-        Some(Self { address, folder, child })
-    }
-
-    fn spawn(folder: &tempfile::TempDir) -> Option<Process> {
-        let mut command = Command::new(test_kit::program("mosquitto")?);
-        command.args(["-c", "mosquitto.conf"]).current_dir(folder).stderr(Stdio::null());
-        Some(Process::spawn(&mut command).unwrap())
-    }
-
-    pub(crate) fn kill(&mut self) {
-        self.child.kill();
-    }
-
-    pub(crate) fn restart(&mut self) {
-        self.child = Self::spawn(&self.folder).unwrap();
-    }
+/// Starts the real Mosquitto with these lines after its first listener, if it is installed.
+pub(crate) fn real_mosquitto(lines: &str) -> Option<Launcher> {
+    let mut broker = Launcher::new(test_kit::program("mosquitto")?);
+    let config = format!(
+        "user root\nallow_anonymous true\nmax_queued_messages 1000000\n\
+         set_tcp_nodelay true\nlistener PORT 127.0.0.1\n{lines}\n"
+    );
+    broker.write("m.conf", &config);
+    broker.listen(&["-c", "m.conf"]).unwrap();
+    Some(broker)
 }
 
 /// Gives a broker the bridge `link`, and starts it. `remote` has keys of `[bridge.remote]`.
 pub(crate) fn start_with_bridge(broker: &mut Alone, topics: &str, remote: &str) {
-    let path = broker.folder.path().join("broker.toml");
-    let before = std::fs::read_to_string(&path).unwrap();
     let bridge = format!(
         "[[bridge]]\nname = 'link'\nnotification_topic = 'state'\ntopics = [{topics}]\n\
          [bridge.remote]\nclient_id = 'plant'\nreconnect_min_milliseconds = 20\n\
          reconnect_max_milliseconds = 100\n{remote}\n"
     );
-    std::fs::write(path, before + bridge.as_str()).unwrap();
+    broker.append(&bridge);
     broker.start();
 }
 

@@ -52,7 +52,7 @@ fn a_ring_of_mqtt_3_ends_after_some_rounds() {
 fn a_loop_through_the_rules_of_two_brokers_ends_in_a_dead_letter() {
     let [mut near, mut far] = [("in", "out"), ("out", "in")].map(|(from, to)| {
         let broker = Alone::new("");
-        let path = broker.folder.path().join("broker.toml");
+        let path = broker.path("broker.toml");
         let rule = format!(
             "[[rule]]\nname = 'turn'\nsql = 'SELECT int(payload) + 1 AS n FROM \"{from}\"'\n\
              actions = [{{republish = {{topic = '{to}', qos = 1, payload = '${{n}}'}}}}]\n"

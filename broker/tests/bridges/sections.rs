@@ -26,19 +26,19 @@ fn connected(far: SocketAddr, lines: &str) -> (Mosquitto, Proxy) {
 
 #[test]
 fn a_far_side_that_has_lost_everything_gets_the_state_and_the_retained_messages_again() {
-    let Some(mut far) = RealMosquitto::start("") else { return };
+    let Some(mut far) = real_mosquitto("") else { return };
     let (near, _link) = connected(far.address, "topic state out 1 \"\" up/\ntopic kept out 1");
     publish(near.address, &[retained("kept", "1")]);
     until_state(far.address, "kept", "1");
     far.kill();
-    far.restart();
+    far.listen(&["-c", "m.conf"]).unwrap();
     until_state(far.address, "kept", "1");
     assert_eq!(Watcher::new(far.address, "up/state").next().text, "up/state 1");
 }
 
 #[test]
 fn a_clean_session_delivers_no_command_of_an_outage_but_its_retained_values() {
-    let Some(far) = RealMosquitto::start("") else { return };
+    let Some(far) = real_mosquitto("") else { return };
     let (near, link) = connected(far.address, "cleansession true\ntopic a/# out 1");
     let mut there = Watcher::new(far.address, "a/#");
     link.cut();
@@ -51,7 +51,7 @@ fn a_clean_session_delivers_no_command_of_an_outage_but_its_retained_values() {
 
 #[test]
 fn a_lazy_reload_takes_effect_when_the_connection_has_ended() {
-    let Some(far) = RealMosquitto::start("") else { return };
+    let Some(far) = real_mosquitto("") else { return };
     let (near, link) = connected(far.address, "topic a out 1 \"\" old/");
     let mut there = Watcher::new(far.address, "+/a");
     write(&near, link.address(), "bridge_reload_type lazy\ntopic a out 1 \"\" new/\ntopic b out 1");
@@ -69,7 +69,7 @@ fn a_lazy_reload_takes_effect_when_the_connection_has_ended() {
 
 #[test]
 fn the_queue_in_mosquittos_database_is_sent() {
-    let Some(far) = RealMosquitto::start("") else { return };
+    let Some(far) = real_mosquitto("") else { return };
     let (mut near, mut there) = (Mosquitto::new(), Watcher::new(far.address, "up/#"));
     // It holds two messages for the bridge `up`, and its log a retained one for the topic `17`.
     let file = include_bytes!("../../shared/mosquitto/tests/databases/plugin.sqlite3");

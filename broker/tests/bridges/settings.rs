@@ -11,7 +11,7 @@ use crate::support::mosquitto::Mosquitto;
 
 #[test]
 fn hup_adds_a_bridge_whose_queue_outlives_a_wrong_address() {
-    let Some(far) = RealMosquitto::start("") else { return };
+    let Some(far) = real_mosquitto("") else { return };
     let (link, mut near) = (Proxy::start(&far.address.to_string()), Mosquitto::new());
     let start = "listener PORT 127.0.0.1\nallow_anonymous true\n";
     near.write("mosquitto.conf", start);
@@ -39,7 +39,7 @@ fn hup_adds_a_bridge_whose_queue_outlives_a_wrong_address() {
 #[test]
 fn a_changed_password_file_needs_no_restart() {
     let (far, mut near) = (Broker::founded(), Alone::new(""));
-    let (address, file) = (far.process.listener("plain"), near.folder.path().join("password"));
+    let (address, file) = (far.process.listener("plain"), near.path("password"));
     std::fs::write(&file, "wrong\n").unwrap();
     let remote =
         format!("address = 'mqtt://{address}'\nusername = 'pump'\npassword.file = {file:?}");
@@ -51,7 +51,7 @@ fn a_changed_password_file_needs_no_restart() {
 
 #[test]
 fn round_robin_moves_on_although_the_first_address_works() {
-    let (Some(first), Some(second)) = (RealMosquitto::start(""), RealMosquitto::start("")) else {
+    let (Some(first), Some(second)) = (real_mosquitto(""), real_mosquitto("")) else {
         return;
     };
     publish(first.address, &[retained("name", "first")]);

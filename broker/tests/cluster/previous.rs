@@ -37,7 +37,7 @@ impl Mixed {
         let broker = &mut self.brokers[number];
         let before = broker.process.listener("plain");
         broker.process.stop();
-        broker.program = program.to_owned();
+        broker.process.binary = program.to_owned();
         broker.raw.cluster.as_mut().unwrap().feature_level_max = feature_level_max;
         broker.restart();
         let after = broker.process.listener("plain");
@@ -196,9 +196,8 @@ fn resume(broker: &Mosquitto) -> (u8, Client) {
 
 /// Today's broker finds the session, the messages and the users in the folder.
 fn takes_up(mut broker: Mosquitto) {
-    broker.program = PROGRAM.into();
-    broker.write("m.conf", CONF);
-    broker.start(&["-c", "m.conf"]);
+    broker.binary = PROGRAM.into();
+    broker.start_with(CONF);
     let (is_present, mut pump) = resume(&broker);
     assert_eq!((is_present, pump.acknowledged_message()), (1, b"x".to_vec()));
     let mut admin = broker.client("a", Some("admin"), b"secret");
@@ -219,13 +218,13 @@ fn a_stand_alone_broker_keeps_its_sessions_and_messages_and_can_edit_its_old_rec
     let records = first_records(vec![hash_password("secret", &Default::default()); 2]);
     let document = export(&records, DocumentForm::V2_0).replace("democlient", "pump");
     broker.write("rights.json", &document);
-    broker.program = previous;
+    broker.binary = previous;
     broker.start(&["-c", "m.conf"]);
     let (_, mut pump) = resume(&broker);
     pump.subscribe("kept", 1);
     assert_eq!(publish(&mut broker.client("w", Some("pump"), b"secret"), "kept", true), 0);
     assert!(broker.stop().success());
-    test_kit::store("alone", broker.folder.path());
+    test_kit::store("alone", broker.directory.path());
     takes_up(broker);
 }
 
@@ -233,7 +232,7 @@ fn a_stand_alone_broker_keeps_its_sessions_and_messages_and_can_edit_its_old_rec
 fn the_stored_folders_of_released_stand_alone_brokers_open() {
     for version in ["8f80ee7", "d37022e", "b0e0da6", "ad1a832"] {
         let broker = Mosquitto::new();
-        test_kit::unpack(&format!("{version}-alone"), broker.folder.path());
+        test_kit::unpack(&format!("{version}-alone"), broker.directory.path());
         takes_up(broker);
     }
 }

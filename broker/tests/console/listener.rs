@@ -27,12 +27,9 @@ fn header<'a>(answer: &'a HttpMessage, name: &str) -> &'a str {
 
 /// A broker with a `mosquitto.conf` that keeps nothing, and the address that it logs for its console.
 fn alone(lines: &str) -> (Mosquitto, SocketAddr) {
-    let mut broker = Mosquitto::new();
-    broker.write(
-        "m.conf",
-        &format!("console_listen 127.0.0.1:0\n{lines}\nlistener PORT 127.0.0.1\n"),
-    );
-    broker.start(&["-c", "m.conf"]);
+    let broker = Mosquitto::started(&format!(
+        "console_listen 127.0.0.1:0\n{lines}\nlistener PORT 127.0.0.1\n"
+    ));
     let address = eventually("the console's address is logged", || {
         let line = broker.lines().into_iter().find(|line| line.contains("console="))?;
         line.split("console=").nth(1)?.split(' ').next()?.parse::<SocketAddr>().ok()

@@ -233,7 +233,7 @@ fn a_broker_alone_prints_a_link_and_takes_changes_only_from_its_own_page() {
     let mut alone = Alone::new(&format!("console.listen = '{at}'"));
     alone.start();
     let mut command = program();
-    command.args(["console-link", "--config"]).arg(alone.folder.path().join("broker.toml"));
+    command.args(["console-link", "--config"]).arg(alone.path("broker.toml"));
     let link = printed_link(&mut command, at);
     let mut browser = Browser { headers: Vec::new(), ..Browser::new() };
     browser.posts(at, path::LOGIN, &link, 403, "X-Dunlin-Console");

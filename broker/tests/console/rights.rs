@@ -1,14 +1,11 @@
 //! Users, groups and roles, definitions of integrations, and trials of SQL.
 
-use std::os::unix::net::UnixStream;
-
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use broker_admin_api::path;
 use broker_policy::PasswordHash;
 use serde_json::{Value, json};
 use test_kit::eventually;
-use test_kit::http::Http;
 
 use crate::support::broker::Broker;
 use crate::support::client::{Client, PUBACK, publish_qos1};
@@ -55,9 +52,7 @@ impl Lone {
     }
 
     pub(super) fn call(&self, method: &str, path: &str, body: &Value) -> (u16, Value) {
-        let connect = || UnixStream::connect(self.broker.path("data/admin.sock")).ok();
-        let socket = Http::over(eventually("the socket is open", connect));
-        let (code, text) = socket.call(method, path, &body.to_string()).unwrap();
+        let (code, text) = self.broker.call(method, path, &body.to_string());
         (code, serde_json::from_str(&text).expect(&text))
     }
 

@@ -26,11 +26,9 @@ fn password_and_acl_files_decide_and_hang_up_reads_them_again() {
     let mut broker = Mosquitto::new();
     broker.write("passwd", BOB);
     broker.write("acl", "topic open\nuser bob\ntopic a\npattern home/%u\n");
-    broker.write(
-        "m.conf",
+    broker.start_with(
         "listener PORT 127.0.0.1\nallow_anonymous true\npassword_file passwd\nacl_file acl\n",
     );
-    broker.start(&["-c", "m.conf"]);
     for (username, password) in [("bob", &b"wrong"[..]), ("bob", b""), ("eve", b"bob")] {
         assert_eq!(broker.refusal(Some(username), password), NOT_AUTHORIZED, "{username}");
     }
@@ -80,8 +78,7 @@ fn a_retained_message_does_not_outlive_the_right_of_its_publisher_also_over_a_re
     broker.write("acl", "user door\ntopic door/#\n");
     for (line, first) in [(checked, "door/b"), ("", "door/a")] {
         assert_eq!(broker.stop().code(), Some(0));
-        broker.write("m.conf", &format!("{conf}{line}"));
-        broker.start(&["-c", "m.conf"]);
+        broker.start_with(&format!("{conf}{line}"));
         let mut door = broker.client("door", Some("door"), b"");
         door.subscribe("door/#", 0);
         assert_eq!(door.message(), (first.to_owned(), b"x".to_vec()));
@@ -92,8 +89,7 @@ fn a_retained_message_does_not_outlive_the_right_of_its_publisher_also_over_a_re
 fn who_connects_after_a_hang_up_has_the_new_rights_at_once() {
     let mut broker = Mosquitto::new();
     broker.write("acl", "topic 0\n");
-    broker.write("m.conf", "listener PORT 127.0.0.1\nallow_anonymous true\nacl_file acl\n");
-    broker.start(&["-c", "m.conf"]);
+    broker.start_with("listener PORT 127.0.0.1\nallow_anonymous true\nacl_file acl\n");
     for number in 1..20 {
         broker.write("acl", &format!("topic {number}\n"));
         broker.signal("HUP");
@@ -105,9 +101,7 @@ fn who_connects_after_a_hang_up_has_the_new_rights_at_once() {
 
 #[test]
 fn who_may_come_in_is_read_again_from_mosquitto_conf_too() {
-    let mut broker = Mosquitto::new();
-    broker.write("m.conf", "listener PORT 127.0.0.1\nallow_anonymous true\n");
-    broker.start(&["-c", "m.conf"]);
+    let broker = Mosquitto::started("listener PORT 127.0.0.1\nallow_anonymous true\n");
     let mut nobody = broker.client("nobody's", None, b"");
 
     broker.write("passwd", BOB);
@@ -146,7 +140,7 @@ fn without_a_file_this_machine_comes_in_by_any_name_and_nothing_is_left_behind()
     assert_ne!(std::fs::read_dir(broker.path("tmp")).unwrap().count(), 0);
     assert_eq!(broker.stop().code(), Some(0));
     assert_eq!(std::fs::read_dir(broker.path("tmp")).unwrap().count(), 0);
-    let names: Vec<_> = std::fs::read_dir(broker.folder.path()).unwrap().collect();
+    let names: Vec<_> = std::fs::read_dir(broker.directory.path()).unwrap().collect();
     assert_eq!(names.len(), 1, "{names:?}");
 }
 
@@ -204,14 +198,12 @@ fn what_is_imported_is_the_configuration_that_runs_and_keeps_what_is_retained() 
 #[test]
 fn a_certificate_names_its_client_and_its_rights() {
     let mut broker = Mosquitto::new();
-    let pki = Pki::new(broker.folder.path(), 0);
+    let pki = Pki::new(broker.directory.path(), 0);
     broker.write("acl", "pattern write devices/%u\nuser camera\ntopic extra\n");
-    broker.write(
-        "m.conf",
+    broker.start_with(
         "listener PORT 127.0.0.1\ncertfile tls.crt\nkeyfile tls.key\ncafile client-ca.crt\n\
          require_certificate true\nuse_identity_as_username true\nacl_file acl\n",
     );
-    broker.start(&["-c", "m.conf"]);
     let log_in = |name: &str| {
         let mut client = Client::secure(broker.address, &pki.device_named(name));
         assert_eq!(client.connect(name, None, b""), 0);
@@ -237,11 +229,10 @@ fn a_certificate_names_its_client_and_its_rights() {
 #[test]
 fn a_client_without_the_certificate_that_names_it_is_told_so() {
     let mut broker = Mosquitto::new();
-    let pki = Pki::new(broker.folder.path(), 0);
+    let pki = Pki::new(broker.directory.path(), 0);
     let secure =
         "listener PORT 127.0.0.1\ncertfile tls.crt\nkeyfile tls.key\ncafile client-ca.crt\n";
-    broker.write("m.conf", &format!("{secure}use_identity_as_username true\n"));
-    broker.start(&["-c", "m.conf"]);
+    broker.start_with(&format!("{secure}use_identity_as_username true\n"));
     for credentials in [(None, b"".as_slice()), (Some("camera"), b"secret")] {
         let mut client = Client::secure(broker.address, &pki.device());
         assert_eq!(client.connect("x", credentials.0, credentials.1), BAD_USER_NAME_OR_PASSWORD);
@@ -256,15 +247,11 @@ fn listeners_keep_their_own_rules_of_who_may_come_in() {
     let second = SocketAddr::from(([127, 0, 0, 1], free_port()));
     broker.write("passwd", BOB);
     broker.write("acl", "user bob\ntopic a\n");
-    broker.write(
-        "m.conf",
-        &format!(
-            "per_listener_settings true\nlistener PORT 127.0.0.1\nallow_anonymous true\n\
+    broker.start_with(&format!(
+        "per_listener_settings true\nlistener PORT 127.0.0.1\nallow_anonymous true\n\
              listener {} 127.0.0.1\npassword_file passwd\nacl_file acl\n",
-            second.port()
-        ),
-    );
-    broker.start(&["-c", "m.conf"]);
+        second.port()
+    ));
     let mut inside = broker.client("inside", Some("bob"), b"anything");
     assert_eq!(publish(&mut inside, "everything", false), NO_MATCHING_SUBSCRIBERS);
     let outside = |username, password: &[u8]| {
@@ -286,8 +273,7 @@ fn the_log_says_at_its_default_level_why_a_client_is_refused_or_may_not_publish(
     let mut broker = Mosquitto::new();
     broker.write("passwd", BOB);
     broker.write("acl", "user bob\ntopic read a\n");
-    broker.write("m.conf", "listener PORT 127.0.0.1\npassword_file passwd\nacl_file acl\n");
-    broker.start(&["-c", "m.conf"]);
+    broker.start_with("listener PORT 127.0.0.1\npassword_file passwd\nacl_file acl\n");
     for (username, password, reason) in
         [("bob", &b"wrong"[..], "WrongPassword"), ("eve", b"bob", "UnknownUser")]
     {

@@ -14,8 +14,7 @@ const LISTENER: &str = "listener PORT 127.0.0.1\nallow_anonymous true\n";
 const PLUGIN: &str = "plugin mosquitto_dynamic_security.so\nplugin_opt_config_file rights\n";
 
 fn start(broker: &mut Mosquitto, lines: &str) {
-    broker.write("m.conf", &[LISTENER, lines].concat());
-    broker.start(&["-c", "m.conf"]);
+    broker.start_with(&[LISTENER, lines].concat());
 }
 
 /// The exit code and the output of `--test-config`.
@@ -208,7 +207,7 @@ fn revocation_lists_hold_at_the_real_time_where_dates_of_certificates_are_ignore
     if !test_kit::has(&["mosquitto_pub"]) {
         return;
     }
-    let Some(_) = Openssl::as_for_mosquitto_in(broker.folder.path(), EXPIRED) else { return };
+    let Some(_) = Openssl::as_for_mosquitto_in(broker.directory.path(), EXPIRED) else { return };
     let tls = "certfile server.crt\nkeyfile server.key\ncafile ca.crt\nrequire_certificate true\n\
                disable_client_cert_date_checks true\n";
     let admitted = ["both", "newer", "version2", "outdated"].map(|list| {
@@ -221,7 +220,7 @@ fn revocation_lists_hold_at_the_real_time_where_dates_of_certificates_are_ignore
                  --cert {name}.crt --key {name}.key"
             );
             let mut client = Command::new("mosquitto_pub");
-            client.args(options.split(' ')).current_dir(broker.folder.path());
+            client.args(options.split(' ')).current_dir(broker.directory.path());
             client.output().unwrap().status.success()
         });
         broker.stop();

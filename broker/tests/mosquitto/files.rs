@@ -54,8 +54,7 @@ fn a_line_of_the_password_file_that_can_not_be_used_keeps_out_its_user_alone() {
     let mut broker = Mosquitto::new();
     let mac = BOB.replace("bob:", "aa:bb:cc:dd:ee:ff:");
     broker.write("passwd", &format!("guest\n{mac}{EMPTY}{BOB}carl:secret\n"));
-    broker.write("m.conf", "listener PORT 127.0.0.1\npassword_file passwd\n");
-    broker.start(&["-c", "m.conf"]);
+    broker.start_with("listener PORT 127.0.0.1\npassword_file passwd\n");
     broker.client("b", Some("bob"), b"bob");
     for (username, password) in
         [("guest", &b""[..]), ("carl", b"secret"), ("aa:bb:cc:dd:ee:ff", b"bob"), ("empty", b"")]
@@ -76,8 +75,7 @@ fn a_line_of_the_password_file_that_can_not_be_used_keeps_out_its_user_alone() {
 fn patterns_hold_names_within_a_level() {
     let mut broker = Mosquitto::new();
     broker.write("acl", "pattern write dev-%c/%u.x/state\n");
-    broker.write("m.conf", "listener PORT 127.0.0.1\nallow_anonymous true\nacl_file acl\n");
-    broker.start(&["-c", "m.conf"]);
+    broker.start_with("listener PORT 127.0.0.1\nallow_anonymous true\nacl_file acl\n");
     let mut client = broker.client("7", Some("joe"), b"");
     for (topic, expected) in [
         ("dev-7/joe.x/state", NO_MATCHING_SUBSCRIBERS),
@@ -94,8 +92,7 @@ fn a_queue_holds_what_is_written_and_says_once_that_messages_are_dropped() {
     for persistence in ["", "persistence true\n"] {
         let mut broker = Mosquitto::new();
         let conf = "listener PORT 127.0.0.1\nallow_anonymous true\nmax_queued_messages 1\n";
-        broker.write("m.conf", &[conf, persistence].concat());
-        broker.start(&["-c", "m.conf"]);
+        broker.start_with(&[conf, persistence].concat());
         let away = || {
             let mut client = Client::plain(broker.address);
             client.send(&connect("away", None, b"", false));
@@ -125,9 +122,8 @@ fn a_queue_holds_what_is_written_and_says_once_that_messages_are_dropped() {
 
 #[test]
 fn a_packet_may_be_as_small_and_a_topic_as_deep_as_with_mosquitto() {
-    let mut broker = Mosquitto::new();
-    broker.write("m.conf", "listener PORT 127.0.0.1\nallow_anonymous true\nmax_packet_size 40\n");
-    broker.start(&["-c", "m.conf"]);
+    let mut broker =
+        Mosquitto::started("listener PORT 127.0.0.1\nallow_anonymous true\nmax_packet_size 40\n");
     let mut client = Client::plain(broker.address);
     client.send(&connect("c", None, b"", true));
     let properties = client.expect(CONNACK).body;
@@ -141,8 +137,7 @@ fn a_packet_may_be_as_small_and_a_topic_as_deep_as_with_mosquitto() {
     assert_eq!(client.expect(DISCONNECT).body[0], PACKET_TOO_LARGE);
     assert_eq!(broker.stop().code(), Some(0));
 
-    broker.write("m.conf", "listener PORT 127.0.0.1\nallow_anonymous true\n");
-    broker.start(&["-c", "m.conf"]);
+    broker.start_with("listener PORT 127.0.0.1\nallow_anonymous true\n");
     let mut client = broker.client("d", None, b"");
     assert_eq!(publish(&mut client, &["a"; 201].join("/"), false), NO_MATCHING_SUBSCRIBERS);
     client.publish(&["a"; 202].join("/"), b"x");
@@ -158,8 +153,7 @@ fn brokers_that_share_a_folder_keep_their_messages_apart() {
     let shared = tempfile::tempdir().unwrap();
     for (broker, conf) in &mut brokers {
         let location = format!("persistence_location {}/\n", shared.path().display());
-        broker.write("m.conf", &[conf.as_str(), &location].concat());
-        broker.start(&["-c", "m.conf"]);
+        broker.start_with(&[conf.as_str(), &location].concat());
     }
     let [(one, _), (two, _)] = &mut brokers;
     publish(&mut one.client("p", None, b""), "of/one", true);

@@ -21,8 +21,7 @@ fn conf(http: SocketAddr, lines: &str) -> String {
 
 fn start(broker: &mut Mosquitto, lines: &str) -> SocketAddr {
     let http = free_address();
-    broker.write("m.conf", &conf(http, lines));
-    broker.start(&["-c", "m.conf"]);
+    broker.start_with(&conf(http, lines));
     eventually("the HTTP API listens", || connect_tcp(http, DEADLINE).ok());
     http
 }
@@ -88,7 +87,7 @@ fn the_http_api_needs_a_password_and_the_right_to_read_its_path() {
 #[test]
 fn the_http_api_speaks_tls_with_a_certfile() {
     let mut broker = Mosquitto::new();
-    let pki = Pki::new(broker.folder.path(), 1);
+    let pki = Pki::new(broker.directory.path(), 1);
     let tls = crate::support::process::config(&pki).tls.unwrap();
     let (certificate, key) = (tls.server_certificate.unwrap(), tls.server_key.unwrap());
     let (certificate, key) = (certificate.display(), key.display());

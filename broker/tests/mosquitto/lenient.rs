@@ -12,10 +12,7 @@ use crate::support::mosquitto::{Mosquitto, publish};
 const OPEN: &str = "listener PORT 127.0.0.1\nallow_anonymous true\n";
 
 fn started() -> Mosquitto {
-    let mut broker = Mosquitto::new();
-    broker.write("m.conf", OPEN);
-    broker.start(&["-c", "m.conf"]);
-    broker
+    Mosquitto::started(OPEN)
 }
 
 /// Connects with this protocol name and level, and subscribes to everything.
@@ -69,7 +66,7 @@ fn what_is_retained_here_is_retained_at_the_other_end_of_mosquittos_bridge() {
     );
     broker.write("other.conf", &conf);
     let mut other = Command::new(program);
-    other.args(["-c", "other.conf"]).current_dir(&broker.folder).stderr(Stdio::null());
+    other.args(["-c", "other.conf"]).current_dir(&broker.directory).stderr(Stdio::null());
     let _other = Process::spawn(&mut other).unwrap();
     let address = std::net::SocketAddr::from(([127, 0, 0, 1], port));
     let connected = |id: &str| {

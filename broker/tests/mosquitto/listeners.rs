@@ -44,19 +44,15 @@ impl Two {
         broker.write("inner/acl", "user bob\ntopic plant/a\n");
         broker.write("outer/passwd", &format!("{BOB}{}", BOB.replace("bob:", "eve:")));
         broker.write("outer/acl", "user bob\ntopic readwrite #\nuser eve\ntopic read #\n");
-        broker.write(
-            "m.conf",
-            &format!(
-                "per_listener_settings true\n\
+        broker.start_with(&format!(
+            "per_listener_settings true\n\
                  listener PORT 127.0.0.1\nprotocol mqtt\n\
                  certfile inner/tls.crt\nkeyfile inner/tls.key\n\
                  password_file inner/passwd\nacl_file inner/acl\nmount_point plant/\n\
                  listener {outer_port} 127.0.0.1\n\
                  certfile outer/tls.crt\nkeyfile outer/tls.key\n\
                  password_file outer/passwd\nacl_file outer/acl\n{more}"
-            ),
-        );
-        broker.start(&["-c", "m.conf"]);
+        ));
         Self { broker, inner, outer, outer_port }
     }
 
@@ -69,7 +65,7 @@ impl Two {
         let mut command = Command::new(test_kit::program(program)?);
         let port = port.to_string();
         command.args(["-h", "localhost", "-p", &port, "--cafile", ca]).args(arguments);
-        Some(command.current_dir(self.broker.folder.path()).output().unwrap())
+        Some(command.current_dir(self.broker.directory.path()).output().unwrap())
     }
 }
 
@@ -163,15 +159,11 @@ fn hang_up_reads_the_files_of_each_listener_again_and_sessions_keep_to_their_own
 fn a_listener_takes_what_its_lines_say_and_the_other_takes_all() {
     let mut broker = Mosquitto::new();
     let strict = free_port();
-    broker.write(
-        "m.conf",
-        &format!(
-            "pid_file pid\nmessage_size_limit 3\nlistener PORT 127.0.0.1\nallow_anonymous true\n\
+    broker.start_with(&format!(
+        "pid_file pid\nmessage_size_limit 3\nlistener PORT 127.0.0.1\nallow_anonymous true\n\
              listener {strict} 127.0.0.1\nmax_qos 1\naccept_protocol_versions 5\n\
              max_topic_alias 4\n"
-        ),
-    );
-    broker.start(&["-c", "m.conf"]);
+    ));
     let pid = std::fs::read_to_string(broker.path("pid")).unwrap();
     assert!(pid.trim().parse::<u32>().is_ok(), "{pid:?}");
     let mut client = Client::plain(local(strict));
@@ -191,9 +183,7 @@ fn a_listener_takes_what_its_lines_say_and_the_other_takes_all() {
     assert_eq!(broker.stop().code(), Some(0));
     assert!(!broker.path("pid").exists());
 
-    broker
-        .write("m.conf", "retain_available false\nlistener PORT 127.0.0.1\nallow_anonymous true\n");
-    broker.start(&["-c", "m.conf"]);
+    broker.start_with("retain_available false\nlistener PORT 127.0.0.1\nallow_anonymous true\n");
     let mut client = broker.client("c", None, b"");
     client.send(&packet(0x33, &[0, 1, b't', 0, 9, 0, b'x']));
     assert_eq!(client.expect(DISCONNECT).body[0], RETAIN_NOT_SUPPORTED);
@@ -203,8 +193,7 @@ fn a_listener_takes_what_its_lines_say_and_the_other_takes_all() {
 fn a_closed_connection_gives_its_place_back_at_once() {
     let mut broker = Mosquitto::new();
     let lines = "listener PORT 127.0.0.1\nmax_connections 8\nallow_anonymous true\n";
-    broker.write("m.conf", lines);
-    broker.start(&["-c", "m.conf"]);
+    broker.start_with(lines);
     for _ in 0..40 {
         let mut client = broker.client("one", None, b"");
         client.send(&packet(0xE0, &[]));
@@ -218,8 +207,7 @@ fn global_max_clients_counts_connected_clients_and_stored_sessions_together() {
         let mut broker = Mosquitto::new();
         let lines =
             "listener PORT 127.0.0.1\nallow_anonymous true\nglobal_max_clients 2\nuser root";
-        broker.write("m.conf", &format!("{lines}\npersistence {persistence}\n"));
-        broker.start(&["-c", "m.conf"]);
+        broker.start_with(&format!("{lines}\npersistence {persistence}\n"));
         // Like Mosquitto, the broker closes a client beyond the limit without a CONNACK.
         let visit = |client_id: &str, is_clean: bool| {
             let mut client = Client::plain(broker.address);

@@ -10,7 +10,7 @@ use crate::support::mosquitto::Mosquitto;
 fn with_certificates(lines: &str) -> Option<(Mosquitto, Openssl)> {
     let broker = Mosquitto::new();
     test_kit::program("mosquitto_pub")?;
-    let openssl = Openssl::as_for_mosquitto_in(broker.folder.path(), lines)?;
+    let openssl = Openssl::as_for_mosquitto_in(broker.directory.path(), lines)?;
     Some((broker, openssl))
 }
 
@@ -19,7 +19,7 @@ fn client(broker: &Mosquitto, options: &str) -> Output {
     let port = broker.address.port().to_string();
     let mut client = Command::new("mosquitto_pub");
     client.args(["-h", "127.0.0.1", "-p", &port, "-q", "1", "-t", "t", "-m", "x"]);
-    client.args(options.split(' ')).current_dir(broker.folder.path()).output().unwrap()
+    client.args(options.split(' ')).current_dir(broker.directory.path()).output().unwrap()
 }
 
 /// Publishes; what the client says where it can't.
@@ -44,14 +44,10 @@ fn certificates_of_version_1_serve_on_both_sides_and_name_their_users() {
         return;
     };
     broker.write("acl", "user client\ntopic t\nuser device\ntopic t\nuser ec\ntopic t\n");
-    broker.write(
-        "m.conf",
-        &format!(
-            "{LISTENER}certfile server.crt\ncafile trusted.crt\nrequire_certificate true\n\
+    broker.start_with(&format!(
+        "{LISTENER}certfile server.crt\ncafile trusted.crt\nrequire_certificate true\n\
              use_identity_as_username true\nacl_file acl\n"
-        ),
-    );
-    broker.start(&["-c", "m.conf"]);
+    ));
     // The name in a certificate of version 1 is its subject's: no address can be in it.
     for version in ["tlsv1.2", "tlsv1.3"] {
         for name in ["client", "device", "ec"] {
@@ -76,8 +72,7 @@ fn certificates_of_version_1_serve_on_both_sides_and_name_their_users() {
     );
     let plugin = "plugin mosquitto_dynamic_security.so\nplugin_opt_config_file rights.json\n";
     let conf = std::fs::read_to_string(broker.path("m.conf")).unwrap();
-    broker.write("m.conf", &conf.replace("acl_file acl\n", plugin));
-    broker.start(&["-c", "m.conf"]);
+    broker.start_with(&conf.replace("acl_file acl\n", plugin));
     let is_in = |name| {
         publish(&broker, &format!("--cafile ca.crt --insecure --cert {name}.crt --key {name}.key"))
             .is_ok()
@@ -100,8 +95,7 @@ fn who_trusts_the_root_alone_can_verify_a_broker_whose_certfile_has_the_leaf_alo
     for (authorities, expected) in
         [("cafile both.crt\n", Ok(())), ("capath folder\n", Ok(())), ("", Err(()))]
     {
-        broker.write("m.conf", &format!("{LISTENER}certfile server.crt\n{authorities}"));
-        broker.start(&["-c", "m.conf"]);
+        broker.start_with(&format!("{LISTENER}certfile server.crt\n{authorities}"));
         let published = publish(&broker, "--cafile root.crt");
         assert_eq!(published.clone().map_err(drop), expected, "{authorities:?}: {published:?}");
         let shown = openssl.run(&format!(
@@ -132,14 +126,10 @@ fn clients_of_the_authorities_of_a_file_and_of_a_folder_are_let_in_but_those_tha
         return;
     };
     assert!(openssl.run("openssl crl -in first.crl -noout -text").contains("Version 1 "));
-    broker.write(
-        "m.conf",
-        &format!(
-            "{LISTENER}certfile server.crt\ncafile first.crt\ncapath folder\ncrlfile all.crl\n\
+    broker.start_with(&format!(
+        "{LISTENER}certfile server.crt\ncafile first.crt\ncapath folder\ncrlfile all.crl\n\
              require_certificate true\n"
-        ),
-    );
-    broker.start(&["-c", "m.conf"]);
+    ));
     for (name, is_in) in [("one", true), ("two", true), ("gone", false), ("three", false)] {
         let options = format!("--cafile first.crt --insecure --cert {name}.crt --key {name}.key");
         let published = publish(&broker, &options);
@@ -168,8 +158,7 @@ fn certificates_of_appliances_get_in_under_their_names() {
     let names = ["pss", "policy", "p521", "sha512", "bmp"];
     broker.write("acl", &names.map(|name| format!("user {name}\ntopic t\n")).concat());
     let more = "require_certificate true\nuse_identity_as_username true\nacl_file acl\n";
-    broker.write("m.conf", &format!("{LISTENER}certfile server.crt\ncafile trusted.crt\n{more}"));
-    broker.start(&["-c", "m.conf"]);
+    broker.start_with(&format!("{LISTENER}certfile server.crt\ncafile trusted.crt\n{more}"));
     for name in names {
         let options = format!("--cafile trusted.crt --insecure --cert {name}.crt --key {name}.key");
         let output = client(&broker, &format!("-V 5 {options}"));

@@ -22,9 +22,8 @@ fn values_of(client: &mut Client, topics: &[&str]) -> HashMap<String, String> {
 
 #[test]
 fn sys_topics_tell_at_once_what_the_broker_does_and_then_what_changes() {
-    let mut broker = Mosquitto::new();
-    broker.write("m.conf", "listener PORT 127.0.0.1\nallow_anonymous true\nsys_interval 1\n");
-    broker.start(&["-c", "m.conf"]);
+    let mut broker =
+        Mosquitto::started("listener PORT 127.0.0.1\nallow_anonymous true\nsys_interval 1\n");
     let mut client = broker.client("watcher", None, b"");
     client.subscribe("$SYS/broker/#", 0);
     let topics =
@@ -42,9 +41,8 @@ fn sys_topics_tell_at_once_what_the_broker_does_and_then_what_changes() {
 
 #[test]
 fn without_an_interval_there_are_no_sys_topics() {
-    let mut broker = Mosquitto::new();
-    broker.write("m.conf", "listener PORT 127.0.0.1\nallow_anonymous true\nsys_interval 0\n");
-    broker.start(&["-c", "m.conf"]);
+    let mut broker =
+        Mosquitto::started("listener PORT 127.0.0.1\nallow_anonymous true\nsys_interval 0\n");
     let mut client = broker.client("watcher", None, b"");
     client.subscribe("$SYS/#", 0);
     client.ping();
@@ -74,8 +72,7 @@ fn a_client_proves_its_password_without_sending_it_and_again_later() {
     let mut broker = Mosquitto::new();
     let lines = scram_line(&broker, "pump,1", "pencil") + &scram_line(&broker, "gate", "rubber");
     broker.write("passwd", &lines);
-    broker.write("m.conf", "listener PORT 127.0.0.1\npassword_file passwd\npersistence true\n");
-    broker.start(&["-c", "m.conf"]);
+    broker.start_with("listener PORT 127.0.0.1\npassword_file passwd\npersistence true\n");
     let Some(said) = scram_client(&broker, &["pump,1", "pencil", "pump,1", "pencil"]) else {
         return;
     };
@@ -99,14 +96,12 @@ fn a_client_proves_its_password_without_sending_it_and_again_later() {
     assert_eq!(broker.stop().code(), Some(0));
     let mut other = Mosquitto::new();
     other.write("passwd", &lines);
-    other.write("m.conf", "listener PORT 127.0.0.1\npassword_file passwd\n");
-    other.start(&["-c", "m.conf"]);
+    other.start_with("listener PORT 127.0.0.1\npassword_file passwd\n");
     assert_ne!(scram_client(&other, &["eve", "x"]), Some(first));
     assert_eq!(other.stop().code(), Some(0));
 
     // Where no password is taken, none is proved.
-    broker.write("m.conf", "listener PORT 127.0.0.1\nallow_anonymous true\n");
-    broker.start(&["-c", "m.conf"]);
+    broker.start_with("listener PORT 127.0.0.1\nallow_anonymous true\n");
     assert_eq!(scram_client(&broker, &["gate", "rubber"]).unwrap()[0], "connack 0x8c");
     assert_eq!(broker.stop().code(), Some(0));
 }

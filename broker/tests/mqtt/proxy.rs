@@ -86,12 +86,10 @@ fn with_tls(flags: u8, verdict: u8, name: &str) -> Vec<u8> {
 fn a_proxy_that_ends_tls_names_the_user_only_by_a_verified_certificate() {
     let mut broker = Mosquitto::new();
     broker.write("acl", "user pump\ntopic t\n");
-    broker.write(
-        "m.conf",
+    broker.start_with(
         "user root\nlistener PORT\nbind_interface lo\nenable_proxy_protocol 2\nacl_file acl\n\
          require_certificate true\nuse_identity_as_username true\nclientid_prefixes p-\n",
     );
-    broker.start(&["-c", "m.conf"]);
     let answer = |header: &[u8], client_id| {
         let mut client = Client::plain(broker.address);
         client.send(&[header, &connect(client_id, Some("other"), b"", true)].concat());

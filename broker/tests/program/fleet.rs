@@ -2,7 +2,6 @@
 
 use crate::support::client::Client;
 use crate::support::eventually;
-use crate::support::launcher::Launcher;
 use crate::support::metrics::number;
 use crate::support::mosquitto::Mosquitto;
 
@@ -10,12 +9,11 @@ use crate::support::mosquitto::Mosquitto;
 fn more_devices_than_open_files_subscribe_acknowledge_and_return() {
     let mut broker = Mosquitto::new();
     broker.write("m.conf", "listener PORT 127.0.0.1\nallow_anonymous true\n");
-    broker.program = "sh".into();
+    broker.binary = "sh".into();
     let program = env!("CARGO_BIN_EXE_mqtt-broker-fleet");
     let mut command = broker.command(&["-c", "ulimit -n 100 && exec \"$0\" -c m.conf", program]);
     let fleet = "prefix=a,count=150,will=true,filters=2";
-    let mut launcher = Launcher::default();
-    launcher.launch(command.env("DUNLIN_FLEET", fleet).env("DUNLIN_WORKERS", "1"));
+    broker.launch(command.env("DUNLIN_FLEET", fleet).env("DUNLIN_WORKERS", "1")).unwrap();
     let mut watcher = broker.client("watcher", None, b"");
     let reaches = |name: &str, wanted| {
         eventually(name, || (number(broker.metrics, name) == wanted).then_some(()));

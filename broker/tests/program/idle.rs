@@ -22,9 +22,7 @@ fn anonymous_kilobytes(smaps: &str) -> u64 {
 
 #[test]
 fn a_broker_without_clients_holds_no_tables_that_nobody_reads() {
-    let mut broker = Mosquitto::new();
-    broker.write("m.conf", "listener PORT 127.0.0.1\nallow_anonymous true\n");
-    broker.start(&["-c", "m.conf"]);
+    let mut broker = Mosquitto::started("listener PORT 127.0.0.1\nallow_anonymous true\n");
     let smaps = std::fs::read_to_string(format!("/proc/{}/smaps", broker.id())).unwrap();
     let kilobytes = anonymous_kilobytes(&smaps);
     assert!((1..ANONYMOUS_KILOBYTES_MAX).contains(&kilobytes), "{kilobytes} kB");

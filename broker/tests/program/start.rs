@@ -79,8 +79,7 @@ fn usr1_and_usr2_are_answered_in_the_log_and_end_nothing() {
     broker.log_with(&["USR2", "clients=1", "subscriptions=1"]);
     client.ping();
     assert_eq!(broker.stop().code(), Some(0));
-    broker.write("m.conf", &format!("persistence true\npersistence_location .\n{OPEN}"));
-    broker.start(&["-c", "m.conf"]);
+    broker.start_with(&format!("persistence true\npersistence_location .\n{OPEN}"));
     broker.signal("USR1");
     broker.log("on the disk already");
 }
@@ -139,9 +138,8 @@ fn a_configuration_is_tested_without_a_start() {
 
 #[test]
 fn what_a_process_just_ended_holds_is_waited_for_and_who_goes_on_holding_it_is_named() {
-    let mut broker = Mosquitto::new();
-    broker.write("m.conf", &format!("persistence true\npersistence_location .\n{OPEN}"));
-    broker.start(&["-c", "m.conf"]);
+    let mut broker =
+        Mosquitto::started(&format!("persistence true\npersistence_location .\n{OPEN}"));
     assert_eq!(broker.stop().code(), Some(0));
     let lock = std::fs::File::open(broker.path("dunlin/lock")).unwrap();
     lock.try_lock().unwrap();

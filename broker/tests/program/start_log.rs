@@ -61,8 +61,7 @@ fn a_log_that_nobody_reads_stops_no_client_and_says_later_how_much_is_missing() 
 fn the_log_file_is_written_and_opened_anew_at_hup_for_logrotate() {
     let mut broker = Mosquitto::new();
     let lines = "log_dest file m.log\nlog_timestamp_format T%Y:\n";
-    broker.write("m.conf", &format!("{lines}{OPEN}"));
-    broker.start(&["-c", "m.conf"]);
+    broker.start_with(&format!("{lines}{OPEN}"));
     let holds = |name: &str, text: &str| {
         let path = broker.path(name);
         eventually(text, || std::fs::read_to_string(&path).ok().filter(|all| all.contains(text)))
@@ -99,8 +98,6 @@ fn a_start_that_fails_says_why_whatever_is_logged() {
 
 #[test]
 fn a_log_file_that_cannot_be_written_does_not_end_the_start() {
-    let mut broker = Mosquitto::new();
-    broker.write("m.conf", &format!("log_dest file no/such/folder\n{OPEN}"));
-    broker.start(&["-c", "m.conf"]);
+    let broker = Mosquitto::started(&format!("log_dest file no/such/folder\n{OPEN}"));
     broker.log("the log file no/such/folder can't be opened");
 }

@@ -1,12 +1,10 @@
 //! A stand-alone broker with rules, and its socket.
 
-use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 
 use broker_admin_api::{DeadLetter, DeadLetterList, DeadLettersTaken, IntegrationStatus, path};
 use serde::de::DeserializeOwned;
 use serde_json::json;
-use test_kit::http::Http;
 
 use crate::support::alone::Alone;
 use crate::support::client::Client;
@@ -21,7 +19,7 @@ pub(crate) struct Single {
 impl Single {
     pub(crate) fn new(tables: &str) -> Self {
         let alone = Alone::new("# tables");
-        let rest = std::fs::read_to_string(alone.folder.path().join("broker.toml")).unwrap();
+        let rest = std::fs::read_to_string(alone.path("broker.toml")).unwrap();
         let this = Self { alone, rest };
         this.write(tables);
         this
@@ -39,7 +37,7 @@ impl Single {
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
-        self.alone.folder.path().join(name)
+        self.alone.path(name)
     }
 
     /// Changes the rest of the configuration, from the next [`Self::write`] on.
@@ -84,9 +82,7 @@ impl Single {
     }
 
     pub(crate) fn call<T: DeserializeOwned>(&self, method: &str, path: &str, body: &str) -> T {
-        let connect = || UnixStream::connect(self.path("data/admin.sock")).ok();
-        let socket = Http::over(eventually("the socket is open", connect));
-        let (_, answer) = socket.call(method, path, body).unwrap();
+        let (_, answer) = self.alone.call(method, path, body);
         serde_json::from_str(&answer).expect(&answer)
     }
 

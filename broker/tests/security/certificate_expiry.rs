@@ -18,7 +18,7 @@ fn write(broker: &Mosquitto, name: &str, days_left: u64) -> u64 {
     if name == "ca" {
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     }
-    Leaf::self_signed(&params).write(broker.folder.path(), name);
+    Leaf::self_signed(&params).write(broker.directory.path(), name);
     now + days_left * DAY
 }
 
@@ -33,12 +33,10 @@ fn end_of(broker: &Mosquitto, file: &str) -> Option<u64> {
 fn each_file_has_a_metric_and_one_warning_and_both_follow_what_is_in_use() {
     let mut broker = Mosquitto::new();
     let (server, ca) = (write(&broker, "server", 10), write(&broker, "ca", 20));
-    broker.write(
-        "m.conf",
+    broker.start_with(
         "listener PORT 127.0.0.1\ncertfile server.crt\nkeyfile server.key\ncafile ca.crt\n\
          require_certificate true\n",
     );
-    broker.start(&["-c", "m.conf"]);
     broker.log_with(&["a certificate expires soon", "server.crt", "CN=server"]);
     broker.log_with(&["a certificate expires soon", "ca.crt", "put a renewed one"]);
     assert_eq!(

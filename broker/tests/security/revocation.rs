@@ -174,7 +174,7 @@ fn a_broker_that_was_down_or_is_restored_refuses_from_its_first_answer() {
     });
     let folder = tempfile::tempdir().unwrap();
     let pki = brokers[0].pki.same_authority(folder.path());
-    let program = brokers[0].program.clone();
+    let program = brokers[0].process.binary.clone();
     drop(brokers);
     let restored = Broker::stranger(&program, folder, pki, 0, test_servers::CLUSTER_ID, &[]);
     assert_eq!(restored.call_bytes("POST", path::RESTORE, &backup.1).0, 200);

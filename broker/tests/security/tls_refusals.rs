@@ -10,11 +10,10 @@ use crate::support::mosquitto::Mosquitto;
 fn start(lines: &str, conf: &str) -> Option<(Mosquitto, Openssl)> {
     let mut broker = Mosquitto::new();
     let lines = format!("issue server\n{lines}");
-    let openssl = Openssl::as_for_mosquitto_in(broker.folder.path(), &lines)?;
+    let openssl = Openssl::as_for_mosquitto_in(broker.directory.path(), &lines)?;
     let listener =
         "listener PORT 127.0.0.1\nallow_anonymous true\ncertfile server.crt\nkeyfile server.key\n";
-    broker.write("m.conf", &format!("{listener}{conf}"));
-    broker.start(&["-c", "m.conf"]);
+    broker.start_with(&format!("{listener}{conf}"));
     Some((broker, openssl))
 }
 

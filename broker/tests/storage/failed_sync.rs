@@ -74,7 +74,7 @@ fn a_failed_fsync_ends_the_process_and_what_it_did_not_keep_is_not_acknowledged(
     let failing = program(folder.path(), &switch);
     let mut broker = Broker::founded();
     broker.process.stop();
-    broker.program = failing;
+    broker.process.binary = failing;
     broker.restart();
     let enter = |broker: &Broker| {
         eventually("a client comes in", || {

@@ -15,7 +15,7 @@ use crate::support::metrics::number;
 #[test]
 fn a_full_disk_refuses_what_must_be_kept_and_all_else_goes_on_until_there_is_room() {
     let mut broker = Alone::new("");
-    let data = broker.folder.path().join("data");
+    let data = broker.path("data");
     let Some(disk) = SmallDisk::mount(&data) else { return };
     broker.start();
     let mut durable = broker.resume("durable");

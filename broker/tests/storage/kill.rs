@@ -63,7 +63,7 @@ fn what_is_damaged_on_the_disk_is_set_aside_and_the_broker_serves() {
     };
     flows(50);
     broker.kill();
-    let data = broker.folder.path().join("data");
+    let data = broker.path("data");
     let segment = data.join("log").read_dir().unwrap().next().unwrap().unwrap().path();
     let mut bytes = std::fs::read(&segment).unwrap();
     let middle = bytes.iter().rposition(|byte| *byte != 0).unwrap() / 2;
@@ -179,7 +179,7 @@ fn damaged_small_files_are_set_aside_and_nothing_else_is_lost() {
             let (mut publisher, _) = enter(&broker, &connect("publisher", None, b"", true));
             assert_eq!(publisher.publish_acknowledged("t", b"kept"), 0);
             broker.kill();
-            let data = broker.folder.path().join("data");
+            let data = broker.path("data");
             std::fs::write(data.join(file), damage).unwrap();
             broker.start();
             let (mut watcher, is_present) = enter(&broker, &watch);
@@ -210,7 +210,7 @@ fn a_damaged_identity_without_a_log_that_says_whose_it_is_begins_anew() {
     let (mut client, _) = enter(&broker, &connect_with_will("a", 3600, None));
     client.ping();
     broker.kill();
-    let data = broker.folder.path().join("data");
+    let data = broker.path("data");
     std::fs::write(data.join("identity.json"), "?").unwrap();
     for segment in data.join("log").read_dir().unwrap() {
         std::fs::write(segment.unwrap().path(), [0xAA; 4096]).unwrap();

@@ -138,7 +138,7 @@ fn force_snapshot(broker: &Broker) {
 
 /// Today's broker starts on the data directory, and has the state of both rounds.
 fn assert_opens(broker: &mut Broker, level: u16) {
-    broker.program = crate::support::process::PROGRAM.into();
+    broker.process.binary = crate::support::process::PROGRAM.into();
     restart(broker, level);
     broker.until_feature_level(FEATURE_LEVEL_MAX.into());
     until_kept(broker, level, ROUNDS.len());

@@ -4,46 +4,34 @@ use std::net::SocketAddr;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 
-use test_kit::free_address;
+use test_kit::{Launcher, free_address};
 
 use super::client::{CONNACK, Client, connect};
 use super::durable::{Places, Role};
-use super::launcher::{Launcher, launched};
-use super::process::program;
+use super::process::binary;
 
 /// A broker on its own, for everybody.
 pub(crate) struct Alone {
     launcher: Launcher,
-    pub(crate) folder: tempfile::TempDir,
-    pub(crate) address: SocketAddr,
     /// Where it tells its numbers.
     pub(crate) metrics: SocketAddr,
 }
 
-launched!(Alone);
+test_kit::deref_to_launcher!(Alone);
 
 impl Alone {
     /// Begins its configuration with these lines.
     pub(crate) fn new(lines: &str) -> Self {
-        let address = free_address();
-        let folder = tempfile::tempdir().unwrap();
-        let config = format!(
-            "data_dir = {:?}\nworkers = 2\n{lines}\n\n[policy]\n\n\
-             [[listeners]]\nname = \"plain\"\nprotocol = \"mqtt\"\naddress = \"127.0.0.1\"\n\
-             port = {}\nanonymous = true\nacknowledge_plaintext = true\n",
-            folder.path().join("data"),
-            address.port(),
-        );
-        std::fs::write(folder.path().join("broker.toml"), config).unwrap();
         let metrics = free_address();
-        Self { launcher: Launcher::default(), folder, address, metrics }
+        let launcher = Launcher::new(binary())
+            .standalone(&format!("workers = 2\n{lines}\n\n[policy]\n"))
+            .env("DUNLIN_NAME", "alone-0")
+            .env("DUNLIN_METRICS_ADDRESS", metrics.to_string());
+        Self { launcher, metrics }
     }
 
     pub(crate) fn start(&mut self) {
-        let mut command = program();
-        command.args(["run", "--name", "alone-0", "--config"]);
-        command.arg(self.folder.path().join("broker.toml"));
-        self.launcher.launch(command.env("DUNLIN_METRICS_ADDRESS", self.metrics.to_string()));
+        self.spawn().unwrap();
     }
 
     /// Waits until the process has ended by itself, having said this.

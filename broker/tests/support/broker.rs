@@ -1,6 +1,6 @@
 //! Brokers as processes, and what their operator does with them.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use broker_admin_api::{
@@ -10,13 +10,14 @@ use broker_admin_api::{
 use broker_config::{RawConfig, RawDiscovery, StaticPeer};
 use broker_policy::{Policy, PolicyChange, Record};
 use rustls::ClientConfig;
+use test_kit::Launcher;
 use test_servers::{CLUSTER_ID, Pki};
 
 use super::client::{CONNACK, Client, connect};
 use super::eventually;
 use super::metrics::number_in;
 use super::node::policy;
-use super::process::{PROGRAM, Process, config, connection, request, write_config};
+use super::process::{PROGRAM, Process, admin, config, connection, request, write_config};
 
 /// Reason Code: no leader has granted the Client Identifier in time.
 const SERVER_UNAVAILABLE: u8 = 0x88;
@@ -26,8 +27,6 @@ pub(crate) struct Broker {
     pub(crate) process: Process,
     pub(crate) pki: Arc<Pki>,
     pub(crate) raw: RawConfig,
-    /// The file that it runs.
-    pub(crate) program: PathBuf,
     name: String,
     administrator: Arc<ClientConfig>,
     _folder: Arc<tempfile::TempDir>,
@@ -50,19 +49,12 @@ impl Broker {
         ordinal: usize,
     ) -> Self {
         let name = format!("fleet-{ordinal}");
-        let path = write_config(pki, &raw, &name);
-        let process = Process::start_program(program, &raw, &path, &name);
-        let program = program.to_owned();
-        let (pki, folder) = (Arc::clone(pki), Arc::clone(folder));
-        Self {
-            process,
-            raw,
-            program,
-            name,
-            administrator: pki.administrator(),
-            pki,
-            _folder: folder,
-        }
+        let launcher = Launcher::new(program).env("DUNLIN_NAME", &name);
+        let process = Process { launcher, admin: admin(&raw).listen };
+        let (administrator, pki, _folder) = (pki.administrator(), pki.clone(), folder.clone());
+        let mut broker = Self { process, raw, name, administrator, pki, _folder };
+        broker.restart();
+        broker
     }
 
     /// Brokers that know each other's addresses; the first founds the cluster, the others become
@@ -188,14 +180,17 @@ impl Broker {
 
     /// Starts the process again, with what is on its disk.
     pub(crate) fn restart(&mut self) {
-        let path = write_config(&self.pki, &self.raw, &self.name);
-        self.process = Process::start_program(&self.program, &self.raw, &path, &self.name);
+        self.try_restart();
+        self.process.log("started");
     }
 
     /// The same without waiting until it has started.
     pub(crate) fn try_restart(&mut self) {
-        let path = write_config(&self.pki, &self.raw, &self.name);
-        self.process = Process::spawn(&self.raw, &path, &self.name);
+        self.process.kill();
+        self.process.forget_lines();
+        self.process.admin = admin(&self.raw).listen;
+        self.process.config = write_config(&self.pki, &self.raw, &self.name);
+        self.process.spawn().unwrap();
     }
 
     /// Makes `other` a voter, whoever leads.

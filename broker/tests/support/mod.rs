@@ -8,7 +8,6 @@ pub(crate) mod clock;
 pub(crate) mod disk;
 pub(crate) mod durable;
 pub(crate) mod hub;
-pub(crate) mod launcher;
 pub(crate) mod load;
 pub(crate) mod metrics;
 pub(crate) mod mosquitto;

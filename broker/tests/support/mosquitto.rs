@@ -1,61 +1,47 @@
 //! The broker started as Mosquitto is, in a folder with its files.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
-use std::process::Command;
 
-use test_kit::{broker_command, free_address};
+use test_kit::{Launcher, free_address};
 
 use super::client::{Client, PUBACK, publish_qos1};
-use super::launcher::{Launcher, launched};
-use super::process::PROGRAM;
+use super::process::binary;
 
 /// A folder with files, and a broker that runs in it.
 pub(crate) struct Mosquitto {
     launcher: Launcher,
-    pub(crate) folder: tempfile::TempDir,
-    /// The file that it runs.
-    pub(crate) program: PathBuf,
-    pub(crate) address: SocketAddr,
     /// Where it tells its numbers.
     pub(crate) metrics: SocketAddr,
 }
 
-launched!(Mosquitto);
+test_kit::deref_to_launcher!(Mosquitto);
 
 impl Mosquitto {
     pub(crate) fn new() -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        std::fs::create_dir(folder.path().join("tmp")).unwrap();
-        let (address, metrics) = (free_address(), free_address());
-        Self { launcher: Launcher::default(), folder, program: PROGRAM.into(), address, metrics }
+        let (launcher, metrics) = (Launcher::new(binary()), free_address());
+        let tmp = launcher.path("tmp");
+        std::fs::create_dir(&tmp).unwrap();
+        let launcher =
+            launcher.env("TMPDIR", tmp).env("DUNLIN_METRICS_ADDRESS", metrics.to_string());
+        Self { launcher, metrics }
     }
 
-    pub(crate) fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+    /// Starts a broker whose only file is this `m.conf`.
+    pub(crate) fn started(conf: &str) -> Self {
+        let mut broker = Self::new();
+        broker.start_with(conf);
+        broker
     }
 
-    /// Writes a file, in which `PORT` stands for the port.
-    pub(crate) fn write(&self, name: &str, text: &str) {
-        let text = text.replace("PORT", &self.address.port().to_string());
-        std::fs::write(self.path(name), text).unwrap();
-    }
-
-    pub(crate) fn command(&self, arguments: &[&str]) -> Command {
-        let port = self.address.port().to_string();
-        let mut command = broker_command(&self.program);
-        command
-            .args(arguments.iter().map(|word| word.replace("PORT", &port)))
-            .current_dir(self.folder.path())
-            .env("TMPDIR", self.path("tmp"))
-            .env("DUNLIN_METRICS_ADDRESS", self.metrics.to_string());
-        command
+    /// Writes `m.conf`, and starts the broker with it.
+    pub(crate) fn start_with(&mut self, conf: &str) {
+        self.write("m.conf", conf);
+        self.start(&["-c", "m.conf"]);
     }
 
     /// Starts the program and waits until it listens.
     pub(crate) fn start(&mut self, arguments: &[&str]) {
-        self.launcher.launch(&mut self.command(arguments));
-        Client::plain(self.address);
+        self.listen(arguments).unwrap();
     }
 
     pub(crate) fn client(&self, name: &str, username: Option<&str>, password: &[u8]) -> Client {

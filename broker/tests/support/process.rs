@@ -1,7 +1,7 @@
 //! The real binary as a child process, and a client of its admin API.
 
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 use std::sync::Arc;
 
@@ -9,10 +9,9 @@ use broker_config::{RawAdmin, RawConfig};
 use rustls::ClientConfig;
 use serde_json::Value;
 use test_kit::http::{Http, connect_tcp};
-use test_kit::{broker_command, free_address};
+use test_kit::{Launcher, broker_command, free_address};
 use test_servers::Pki;
 
-use super::launcher::{Launcher, launched};
 use super::{DEADLINE, eventually};
 
 /// The configuration of broker `fleet-0` alone; tests change what they need.
@@ -45,43 +44,25 @@ pub(crate) fn write_config(pki: &Pki, config: &RawConfig, name: &str) -> PathBuf
 /// Today's program.
 pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_mqtt-broker");
 
-/// The program, to be called with arguments. `DUNLIN_TEST_BROKER` names another build of it.
+/// The binary under test. `DUNLIN_TEST_BROKER` selects another build.
+pub(crate) fn binary() -> PathBuf {
+    std::env::var_os("DUNLIN_TEST_BROKER").unwrap_or_else(|| PROGRAM.into()).into()
+}
+
+/// The program, to be called with arguments.
 pub(crate) fn program() -> Command {
-    broker_command(std::env::var_os("DUNLIN_TEST_BROKER").unwrap_or_else(|| PROGRAM.into()))
+    broker_command(binary())
 }
 
 /// A running member of a cluster, whose log is JSON. Killed when dropped.
 pub(crate) struct Process {
-    launcher: Launcher,
+    pub(super) launcher: Launcher,
     pub(crate) admin: SocketAddr,
 }
 
-launched!(Process);
+test_kit::deref_to_launcher!(Process);
 
 impl Process {
-    /// Starts broker `name` and waits until its admin API answers.
-    pub(crate) fn start_program(
-        program: &Path,
-        config: &RawConfig,
-        path: &Path,
-        name: &str,
-    ) -> Self {
-        let process = Self::spawn_program(program, config, path, name);
-        process.log("started");
-        process
-    }
-
-    /// Starts it without waiting.
-    pub(crate) fn spawn(config: &RawConfig, path: &Path, name: &str) -> Self {
-        Self::spawn_program(Path::new(PROGRAM), config, path, name)
-    }
-
-    fn spawn_program(program: &Path, config: &RawConfig, path: &Path, name: &str) -> Self {
-        let (mut launcher, mut command) = (Launcher::default(), broker_command(program));
-        launcher.launch(command.args(["run", "--name", name, "--config"]).arg(path));
-        Self { launcher, admin: admin(config).listen }
-    }
-
     /// Every line logged so far.
     pub(crate) fn lines(&self) -> Vec<Value> {
         let parse = |line: String| serde_json::from_str(&line).unwrap_or(Value::String(line));
@@ -92,19 +73,6 @@ impl Process {
     pub(crate) fn log(&self, message: &str) -> Value {
         eventually(&format!("log line {message:?}"), || {
             self.lines().into_iter().rev().find(|line| line["message"] == message)
-        })
-    }
-
-    /// Where a listener listens, once it does.
-    pub(crate) fn listener(&self, name: &str) -> SocketAddr {
-        eventually(&format!("listener {name:?} is open"), || {
-            let is_wanted =
-                |line: &Value| line["message"] == "listening" && line["listener"] == name;
-            let lines = self.lines_with("listening").into_iter().rev();
-            let line = lines
-                .filter_map(|line| serde_json::from_str::<Value>(&line).ok())
-                .find(is_wanted)?;
-            line["address"].as_str()?.parse().ok()
         })
     }
 

@@ -6,6 +6,7 @@ pub mod authorisation;
 pub mod certificates;
 pub mod guest;
 pub mod http;
+mod launcher;
 mod openssl;
 mod optional;
 mod ports;
@@ -14,6 +15,7 @@ pub mod replays;
 mod stored;
 mod wait;
 
+pub use launcher::Launcher;
 pub use openssl::Openssl;
 pub use optional::{
     has, has_library, has_rust_for_wasm, is_all_required, kubeconfig, left_out, previous, program,

@@ -8,8 +8,9 @@ use std::path::PathBuf;
 const LEFT_OUT_FILE: &str = "DUNLIN_TEST_LEFT_OUT";
 
 /// Programs whose Debian package has another name.
-const PACKAGES: [(&str, &[&str]); 13] = [
+const PACKAGES: [(&str, &[&str]); 14] = [
     ("age", &["age-keygen"]),
+    ("default-jdk-headless", &["javac"]),
     ("default-jre-headless", &["java"]),
     ("dnsmasq-base", &["dnsmasq"]),
     ("etcd-server", &["etcd"]),
@@ -86,7 +87,8 @@ pub fn has_library(name: &str) -> bool {
     cc.arg(format!("-print-file-name=lib{name}.so"));
     let file = cc.output().ok().and_then(|output| String::from_utf8(output.stdout).ok());
     let file = file.map(|line| PathBuf::from(line.trim())).filter(|file| file.is_file());
-    or_left_out(file, &format!("apt install lib{name}-dev")).is_some()
+    let package = if name.starts_with("paho-mqtt") { "paho-mqtt" } else { name };
+    or_left_out(file, &format!("apt install lib{package}-dev")).is_some()
 }
 
 /// Whether Rust can build extensions. If it can't, the test is [`left_out`].

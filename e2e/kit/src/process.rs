@@ -23,6 +23,7 @@ pub fn signal(name: &str, process: impl ToString) -> bool {
 /// A command that starts a broker, without the settings that this process's environment may hold.
 pub fn broker_command(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
+    command.env_remove("DUNLIN_FLEET");
     for name in ["RUST_LOG", "DUNLIN_CONFIG", "DUNLIN_NAME", "DUNLIN_METRICS_ADDRESS"] {
         command.env_remove(name);
     }
@@ -48,10 +49,17 @@ impl Process {
 
     /// Starts the command, and appends all that it prints to the file `log`.
     pub fn logged(command: &mut Command, log: &Path) -> Result<Self> {
+        Self::logged_with_input(command, log, Stdio::null())
+    }
+
+    pub(crate) fn logged_with_input(
+        command: &mut Command,
+        log: &Path,
+        input: Stdio,
+    ) -> Result<Self> {
         let file = File::options().create(true).append(true).open(log)?;
         let before = usize::try_from(file.metadata()?.len())?;
-        let mut this =
-            Self::spawn(command.stdin(Stdio::null()).stdout(file.try_clone()?).stderr(file))?;
+        let mut this = Self::spawn(command.stdin(input).stdout(file.try_clone()?).stderr(file))?;
         this.log = Some((log.to_owned(), before));
         Ok(this)
     }

@@ -143,7 +143,7 @@ impl Injector {
             }
             // Another fault of this time may have killed it.
             Kind::Stop if node.pid().is_none() => Ok(()),
-            Kind::Stop => node.pause(),
+            Kind::Stop => node.try_signal("STOP"),
             Kind::Terminate if node.pid().is_none() => Ok(()),
             Kind::Terminate => {
                 let status = node.terminate(ENDS_WITHIN)?;
@@ -185,7 +185,7 @@ impl Injector {
     pub(super) fn end(&mut self, fault: &Fault) -> Result<()> {
         let node = &mut self.brokers.nodes[fault.node];
         match fault.kind {
-            Kind::Stop if node.pid().is_some() => node.resume(),
+            Kind::Stop if node.pid().is_some() => node.try_signal("CONT"),
             Kind::Kill | Kind::Terminate | Kind::Stop => match node.pid() {
                 None => node.start(),
                 Some(_) => Ok(()),
@@ -205,7 +205,7 @@ impl Injector {
     /// The system does not say how a process has ended.
     pub(super) fn fallen(&mut self) -> Result<Option<String>> {
         for node in &mut self.brokers.nodes {
-            if let Some(status) = node.ended()? {
+            if let Some(status) = node.exited() {
                 let log = node.log.display();
                 return Ok(Some(format!("{} ended by itself with {status}: {log}", node.name)));
             }

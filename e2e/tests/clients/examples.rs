@@ -5,7 +5,7 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 use e2e::browser::Browser;
 use test_kit::http::{Http, connect_tcp};
-use test_kit::{DEADLINE, Process, within};
+use test_kit::{DEADLINE, Launcher, Process, within};
 
 use crate::cluster::{binaries, root, turn};
 
@@ -72,21 +72,22 @@ fn the_stream_of_the_stand_alone_broker_replays_what_came_by_http() -> Result<()
     if !test_kit::has(&["mosquitto_sub"]) {
         return Ok(());
     }
-    let (folder, web) = (tempfile::tempdir()?, test_kit::free_address());
-    let port = test_kit::free_address().port().to_string();
+    let mut broker = Launcher::new(binaries().join("mqtt-broker"));
+    let (port, web) = (broker.address.port(), test_kit::free_address());
     let text = std::fs::read_to_string(root().join("examples/stream/broker.toml"))?
         .replace("= 1883", &format!("= {port}"))
         .replace("= 8080", &format!("= {}", web.port()));
-    std::fs::write(folder.path().join("broker.toml"), text)?;
-    let mut command = Command::new(binaries().join("mqtt-broker"));
-    command.args(["run", "--config", "broker.toml"]).current_dir(&folder);
-    let mut broker = Process::logged(&mut command, &folder.path().join("log"))?;
-    broker.until(within(DEADLINE), "it takes a message", |_| {
-        let http = Http::over(connect_tcp(web, DEADLINE)?);
-        let answer = http.call("POST", "/topics/line/1/temp?qos=1", "21.5")?;
-        ensure!(answer.0 == 200, "{answer:?}");
-        Ok(())
-    })?;
+    broker.write("broker.toml", &text);
+    broker.listen(&["run", "--config", "broker.toml"])?.until(
+        within(DEADLINE),
+        "it takes a message",
+        |_| {
+            let http = Http::over(connect_tcp(web, DEADLINE)?);
+            let answer = http.call("POST", "/topics/line/1/temp?qos=1", "21.5")?;
+            ensure!(answer.0 == 200, "{answer:?}");
+            Ok(())
+        },
+    )?;
     let line = format!("-h 127.0.0.1 -p {port} -C 1 -W 30 -v -t $stream/plant/@first/#");
     let printed = e2e::program::run("mosquitto_sub", &Vec::from_iter(line.split(' ')))?;
     ensure!(printed.trim() == "line/1/temp 21.5", "{printed}");

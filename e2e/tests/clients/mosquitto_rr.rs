@@ -28,9 +28,7 @@ fn a_request_of_mosquitto_rr_gets_its_response() {
            -D publish correlation-data 42 -W 60 -F '%p %D')\n\
          wait\n\
          test \"$answer\" = 'answer to question 42' || {{ echo \"got: $answer\"; exit 1; }}\n",
-        broker.folder.path().display()
+        broker.file("")
     );
-    if let Err(error) = run("bash", &["-c", &script]) {
-        panic!("{error:#}\n{broker}");
-    }
+    run("bash", &["-c", &script]).expect("the client succeeds");
 }

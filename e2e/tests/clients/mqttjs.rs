@@ -15,9 +15,7 @@ fn mqttjs(check: &str) {
     settings["module"] = json!(module);
     let script = root().join("e2e/node/clients.mjs");
     let script = script.to_string_lossy();
-    if let Err(error) = run_with_input("node", &[&script, check], &settings.to_string()) {
-        panic!("{error:#}\n{broker}");
-    }
+    run_with_input("node", &[&script, check], &settings.to_string()).expect("the client succeeds");
 }
 
 macro_rules! checks {

@@ -217,8 +217,7 @@ fn an_acl_file_gives_the_brokers_commands_without_dynamic_security() {
     let mut broker = Mosquitto::new();
     broker.write("acl", "topic $CONTROL/broker/v1/#\n");
     let lines = "enable_control_api true\nallow_anonymous true\nacl_file acl\n";
-    broker.write("m.conf", &format!("user root\nlistener PORT 127.0.0.1\n{lines}"));
-    broker.start(&["-c", "m.conf"]);
+    broker.start_with(&format!("user root\nlistener PORT 127.0.0.1\n{lines}"));
     let mut client = broker.client("a", None, b"");
     client.subscribe(&response_topic(BROKER_TOPIC), 0);
     client.publish(BROKER_TOPIC, &message("listListeners"));

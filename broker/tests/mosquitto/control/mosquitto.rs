@@ -38,7 +38,7 @@ impl Reference {
         broker.write("reference.conf", &conf);
         let mut command = Command::new("mosquitto");
         command.env("PATH", format!("{}:/usr/sbin", std::env::var("PATH").unwrap()));
-        command.args(["-c", "reference.conf"]).current_dir(&broker.folder).stderr(Stdio::null());
+        command.args(["-c", "reference.conf"]).current_dir(&broker.directory).stderr(Stdio::null());
         let mut process = Process::spawn(&mut command).unwrap();
         let address = ([127, 0, 0, 1], port).into();
         process.until_listening(address).unwrap();
@@ -56,7 +56,7 @@ fn plugin() -> Option<PathBuf> {
 fn initialised() -> Option<Mosquitto> {
     let mut broker = folder("");
     let mut init = Command::new("mosquitto_ctrl");
-    init.args(["dynsec", "init", "rights.json", "admin", "secret"]).current_dir(&broker.folder);
+    init.args(["dynsec", "init", "rights.json", "admin", "secret"]).current_dir(&broker.directory);
     if plugin().is_none() || init.output().is_err() {
         test_kit::left_out("apt install mosquitto");
         return None;

@@ -79,10 +79,10 @@ impl Brokers {
     pub(crate) fn start_with_client_certificates(settings: &ClusterSettings) -> Result<Self> {
         let brokers = Self::prepare(settings, "")?;
         for node in &brokers.nodes {
-            let text = std::fs::read_to_string(&node.configuration)?;
+            let text = std::fs::read_to_string(&node.config)?;
             // The TLS listener is the last one.
             let (head, tail) = text.rsplit_once("[\"password\"]").context("no listener")?;
-            std::fs::write(&node.configuration, format!("{head}[\"password\", \"x509\"]{tail}"))?;
+            std::fs::write(&node.config, format!("{head}[\"password\", \"x509\"]{tail}"))?;
         }
         brokers.run(settings)
     }
@@ -129,22 +129,22 @@ impl Brokers {
         let mut nodes = Vec::new();
         for (ordinal, (place, ports)) in places.iter().enumerate() {
             let name = format!("{CLUSTER_NAME}-{ordinal}");
-            let configuration = folder.join(format!("{name}.toml"));
-            std::fs::write(
-                &configuration,
-                configuration::render(&pki, place, ports, &places, *workers) + tables,
-            )?;
+            let mut launcher = test_kit::Launcher::new(&program).env("DUNLIN_NAME", &name);
+            if let Some(namespace) = &place.namespace {
+                launcher = launcher.under(&["ip", "netns", "exec", namespace]);
+            }
+            launcher.config = folder.join(format!("{name}.toml"));
+            launcher.log = folder.join(format!("{name}.log"));
+            let text = configuration::render(&pki, place, ports, &places, *workers) + tables;
+            std::fs::write(&launcher.config, text)?;
             let at = |port| (place.address, port).into();
             nodes.push(Node {
                 plain: at(ports.plain),
                 tls: at(ports.tls),
                 admin: Admin::new(at(ports.admin), administrator.clone()),
-                log: folder.join(format!("{name}.log")),
                 name,
-                program: program.clone(),
-                configuration,
                 place: place.clone(),
-                child: None,
+                launcher,
             });
         }
         let login = Login { username: USERNAME.to_owned(), password: Some(password()?) };

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use test_kit::Process;
+use test_kit::Launcher;
 
 use super::broker::{Programs, start_with_conf};
 use crate::at_rest::{self, AtRest};
@@ -20,7 +20,7 @@ pub(crate) struct Broker {
     name: &'static str,
     pub(crate) target: Target,
     pub(crate) pid: u32,
-    _process: Process,
+    _process: Launcher,
 }
 
 /// Starts Dunlin and, with `with_mosquitto`, Mosquitto, each with a folder of its own below `folder`; `persistence` is the line
@@ -54,18 +54,15 @@ pub(crate) fn start_one(
 ) -> Result<Broker> {
     let folder = folder.join(name);
     std::fs::create_dir(&folder)?;
-    let address = test_kit::free_address();
     // `user root`: started by root, Mosquitto would otherwise change to a user who can't write here. Nobody reads a line for each
     // connection, so neither broker is to write one.
     let text = format!(
         "user root\nlog_type error\nlog_type warning\npersistence_location {}/\n\
-         listener {} 127.0.0.1\n{lines}",
+         listener PORT 127.0.0.1\n{lines}",
         folder.display(),
-        address.port()
     );
-    std::fs::write(folder.join("mosquitto.conf"), text)?;
-    let process = start_with_conf(program, &folder.join("mosquitto.conf"), address)?;
-    let target = Target { address, tls: None, login: None, version };
+    let process = start_with_conf(program, &text)?;
+    let target = Target { address: process.address, tls: None, login: None, version };
     Ok(Broker { name, target, pid: process.id(), _process: process })
 }
 

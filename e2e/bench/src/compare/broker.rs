@@ -8,7 +8,7 @@ use anyhow::{Context, Result, bail, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
-use test_kit::{DEADLINE, Process, within};
+use test_kit::{DEADLINE, Launcher, Process, within};
 
 use crate::target::{Login, Target, Tls, Version};
 
@@ -51,7 +51,7 @@ pub(super) struct Broker {
     pub(super) tls: Target,
     pub(super) pid: u32,
     /// Ends what was started when dropped.
-    _process: Process,
+    _process: Box<dyn Send + Sync>,
 }
 
 /// Where the programs are, and what is spoken to them.
@@ -164,35 +164,31 @@ fn start_dunlin(programs: &Programs, folder: &Path) -> Result<(Broker, Pem)> {
     let password = String::from_utf8(local.secret("bench-mqtt", "password")?)?;
     let login = Some(Login { username: "bench".to_owned(), password: Some(password) });
     let (plain, tls) = targets(programs, &pem, [plain, tls], login)?;
-    Ok((Broker { name: "Dunlin", plain, tls, pid, _process: process }, pem))
+    Ok((Broker { name: "Dunlin", plain, tls, pid, _process: Box::new(process) }, pem))
 }
 
 fn start_mosquitto(programs: &Programs, folder: &Path, pem: &Pem) -> Result<Broker> {
-    let (plain, tls) = (test_kit::free_port(), test_kit::free_port());
-    let config = folder.join("mosquitto.conf");
+    let tls = test_kit::free_port();
     // `user root`: started by root it would otherwise change to a user who can't read the key.
     let text = format!(
         "user root\nallow_anonymous true\nmax_inflight_messages 0\nmax_queued_messages 0\nset_tcp_nodelay true\n\
-         persistence true\npersistence_location {}/\nlog_type none\nlistener {plain} 127.0.0.1\nlistener {tls} 127.0.0.1\ncertfile {}\nkeyfile {}\n",
+         persistence true\npersistence_location {}/\nlog_type none\nlistener {tls} 127.0.0.1\ncertfile {}\nkeyfile {}\nlistener PORT 127.0.0.1\n",
         folder.display(),
         pem.certificate.display(),
         pem.key.display()
     );
-    std::fs::write(&config, text)?;
-    let (plain, tls) = targets(programs, pem, [plain, tls], None)?;
-    let mut process = start_with_conf(&programs.mosquitto, &config, plain.address)?;
-    process.until_listening(tls.address)?;
-    let pid = process.id();
-    Ok(Broker { name: "Mosquitto", plain, tls, pid, _process: process })
+    // Mosquitto opens its listeners in order, so both are open after this.
+    let broker = start_with_conf(&programs.mosquitto, &text)?;
+    let (plain, tls) = targets(programs, pem, [broker.address.port(), tls], None)?;
+    Ok(Broker { name: "Mosquitto", plain, tls, pid: broker.id(), _process: Box::new(broker) })
 }
 
-/// Starts either broker with a mosquitto.conf, and waits until it listens at `address`.
-pub(super) fn start_with_conf(program: &Path, conf: &Path, address: SocketAddr) -> Result<Process> {
-    let mut command = test_kit::broker_command(program);
-    command.env("PATH", path_with_sbin()).arg("-c").arg(conf);
-    let mut process = Process::logged(&mut command, &conf.with_extension("log"))?.ending_in_order();
-    process.until_listening(address)?;
-    Ok(process)
+/// Starts either broker with this mosquitto.conf, and waits until it listens on `PORT`.
+pub(super) fn start_with_conf(program: &Path, conf: &str) -> Result<Launcher> {
+    let mut broker = Launcher::new(program).env("PATH", path_with_sbin()).graceful();
+    broker.write("mosquitto.conf", conf);
+    broker.listen(&["-c", "mosquitto.conf"])?;
+    Ok(broker)
 }
 
 fn targets(

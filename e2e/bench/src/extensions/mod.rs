@@ -54,7 +54,6 @@ struct Running {
     address: SocketAddr,
     pid: u32,
     _broker: Box<dyn Any>,
-    _folder: tempfile::TempDir,
 }
 
 struct Row {
@@ -127,16 +126,16 @@ fn start_all(binaries: &Path, program: &Path) -> Result<[Vec<Row>; 2]> {
 /// Starts Dunlin, with a module on a topic or without any.
 fn dunlin(binaries: &Path, extension: Option<(&[u8], &str)>) -> Result<Running> {
     let folder = tempfile::tempdir().context("make a temporary folder")?;
-    let mut broker = Broker::new(binaries, folder.path(), "workers = 1", 0)?;
+    let mut broker = Broker::new(binaries, folder, "workers = 1", 0);
     if let Some((module, topic)) = extension {
-        broker.append(&guests::table(folder.path(), module, topic)?)?;
+        broker.append(&guests::table(broker.directory.path(), module, topic)?);
     }
     broker.start()?;
-    let (address, pid) = (broker.address(), broker.pid()?);
+    let (address, pid) = (broker.address, broker.id());
     if let Some((_, topic)) = extension {
         guests::until_called(address, topic)?;
     }
-    Ok(Running { address, pid, _broker: Box::new(broker), _folder: folder })
+    Ok(Running { address, pid, _broker: Box::new(broker) })
 }
 
 /// Starts Mosquitto with further `lines` in its configuration.
@@ -145,7 +144,7 @@ fn mosquitto(program: &Path, lines: &str) -> Result<Running> {
     let lines = format!("allow_anonymous true\nset_tcp_nodelay true\n{lines}");
     let broker = start_one(Version::V5, "Mosquitto", program, folder.path(), &lines)?;
     let (address, pid) = (broker.target.address, broker.pid);
-    Ok(Running { address, pid, _broker: Box::new(broker), _folder: folder })
+    Ok(Running { address, pid, _broker: Box::new((broker, folder)) })
 }
 
 impl Row {

@@ -64,7 +64,7 @@ fn measure(args: &IntegrationsArgs, keys: Option<&str>) -> Result<[f64; 2]> {
          remote = {{ address = 'mqtt://{address}', protocol = '5.0', inflight_max = {WINDOW} }}"
     );
     let near = args.dunlin(keys, &tables)?;
-    relay(near.broker.pid()?, near.broker.address(), address, args.messages)
+    relay(near.id(), near.address, address, args.messages)
 }
 
 /// The subscriber checks that each message arrives once and in order.

@@ -80,21 +80,15 @@ pub fn main(args: &IntegrationsArgs) -> Result<()> {
     Ok(())
 }
 
-/// A broker, and the folder that is removed after it.
-struct Dunlin {
-    broker: Broker,
-    _folder: tempfile::TempDir,
-}
-
 impl IntegrationsArgs {
     /// Starts a broker with these top-level `keys` and further `tables`.
-    fn dunlin(&self, keys: &str, tables: &str) -> Result<Dunlin> {
+    fn dunlin(&self, keys: &str, tables: &str) -> Result<Broker> {
         let folder = tempfile::tempdir().context("make a temporary folder")?;
         let binaries = binaries(self.binaries.as_deref())?;
-        let mut broker = Broker::new(&binaries, folder.path(), keys, self.messages as usize)?;
-        broker.append(tables)?;
+        let mut broker = Broker::new(&binaries, folder, keys, self.messages as usize);
+        broker.append(tables);
         broker.start()?;
-        Ok(Dunlin { broker, _folder: folder })
+        Ok(broker)
     }
 
     /// Measures the rows in turn, and returns the medians of each row's figures.

@@ -50,15 +50,15 @@ fn measure(args: &IntegrationsArgs, rules: u32) -> Result<[f64; 5]> {
         )
     };
     let dunlin = args.dunlin("", &String::from_iter((0..rules).map(rule)))?;
-    let (broker, pid) = (&dunlin.broker, dunlin.broker.pid()?);
+    let (broker, pid) = (&dunlin, dunlin.id());
     broker.settle(WITHIN)?;
     let megabytes = usage(pid)?.resident_bytes as f64 / 1e6;
     let threads = std::fs::read_dir(format!("/proc/{pid}/task"))?.count();
     let other = not_matching(broker)?;
-    let mut reports = Client::connect(broker.address(), "reports", false)?;
+    let mut reports = Client::connect(broker.address, "reports", false)?;
     reports.subscribe("done/+")?;
     let [rate, own] = timed(pid, messages, || {
-        publish(broker.address(), messages)?;
+        publish(broker.address, messages)?;
         let done = (0..rules).map(|_| reports.next_topic()).collect::<Result<BTreeSet<_>>>()?;
         ensure!(done.len() == rules as usize, "only {} rules got the last message", done.len());
         Ok(())
@@ -69,14 +69,9 @@ fn measure(args: &IntegrationsArgs, rules: u32) -> Result<[f64; 5]> {
 /// The topics start like the rules' filter, so a look-up can't end at the first level.
 fn not_matching(broker: &Broker) -> Result<f64> {
     let report = load::run(&load::Settings {
-        target: Target {
-            address: broker.address(),
-            tls: None,
-            login: None,
-            version: Version::V311,
-        },
+        target: Target { address: broker.address, tls: None, login: None, version: Version::V311 },
         spread: None,
-        pids: vec![broker.pid()?],
+        pids: vec![broker.id()],
         topology: Topology::Pairs,
         plan: Plan::new(Topology::Pairs, PAIRS, PAIRS)?,
         qos: 0,

@@ -9,7 +9,7 @@ use test_servers::{Kafka, KafkaAdmin, PASSWORD, Postgres, Proxy};
 
 use super::consumer::{BATCH, Consumer, LINGER, WINDOW};
 use super::stores::{Place, Reading};
-use super::{Dunlin, FILTER, IntegrationsArgs, WITHIN, micros_each, publish, timed};
+use super::{Broker, FILTER, IntegrationsArgs, WITHIN, micros_each, publish, timed};
 use crate::output::print_head;
 use crate::process::{runtime, usage};
 
@@ -74,7 +74,7 @@ fn compare(
 }
 
 /// A broker with a rule that writes to `place`. The sink's password goes into `folder`.
-fn with_rule(args: &IntegrationsArgs, place: &Place, folder: &Path) -> Result<Dunlin> {
+fn with_rule(args: &IntegrationsArgs, place: &Place, folder: &Path) -> Result<Broker> {
     let password_file = folder.join("password");
     std::fs::write(&password_file, PASSWORD)?;
     let ((sink, action), linger) = (place.sink(&password_file), LINGER.as_millis());
@@ -100,12 +100,12 @@ fn measure(args: &IntegrationsArgs, way: Way, place: &Place) -> Result<[f64; 3]>
         Way::Rule => (with_rule(args, place, folder.path())?, None),
         Way::Consumer => {
             let dunlin = args.dunlin("", &format!("inflight_max = {WINDOW}"))?;
-            let consumer = Consumer::start(dunlin.broker.address(), place.clone())?;
+            let consumer = Consumer::start(dunlin.address, place.clone())?;
             (dunlin, Some(consumer))
         }
     };
-    let figures = timed(dunlin.broker.pid()?, args.messages, || {
-        publish(dunlin.broker.address(), args.messages)?;
+    let figures = timed(dunlin.id(), args.messages, || {
+        publish(dunlin.address, args.messages)?;
         runtime.block_on(store.wait_for(args.messages))
     });
     let consumer = consumer.map(Consumer::finish).transpose()?.unwrap_or_default();
@@ -117,10 +117,10 @@ fn waiting(args: &IntegrationsArgs, link: &Proxy, table: &Place) -> Result<()> {
     link.cut();
     let folder = tempfile::tempdir()?;
     let dunlin = with_rule(args, &Place::Table { address: link.address() }, folder.path())?;
-    let broker = &dunlin.broker;
-    let resident = || broker.settle(WITHIN).and_then(|()| Ok(usage(broker.pid()?)?.resident_bytes));
+    let broker = &dunlin;
+    let resident = || broker.settle(WITHIN).and_then(|()| Ok(usage(broker.id())?.resident_bytes));
     let before = resident()?;
-    publish(broker.address(), args.messages)?;
+    publish(broker.address, args.messages)?;
     let each = resident()?.saturating_sub(before) / u64::from(args.messages);
     link.heal();
     runtime()?.block_on(async { table.connect().await?.wait_for(args.messages).await })?;

@@ -121,20 +121,20 @@ pub(crate) fn run(args: &QueuedArgs) -> Result<Report> {
         None => tempfile::tempdir(),
     };
     let folder = folder.context("make a folder for the broker")?;
-    let mut broker = Broker::new(&binaries, folder.path(), &args.configuration, per_session)?;
+    let mut broker = Broker::new(&binaries, folder, &args.configuration, per_session);
     broker.start()?;
-    let started = usage(broker.pid()?)?.resident_bytes;
+    let started = usage(broker.id())?.resident_bytes;
     let empty = make_sessions(&broker, args.sessions)?;
     let (seconds, peak) = fill(&broker, args, per_session)?;
     let messages = per_session * args.sessions;
     broker.settle(SETTLES_WITHIN)?;
-    let resident = usage(broker.pid()?)?.resident_bytes;
+    let resident = usage(broker.id())?.resident_bytes;
     let (disk_bytes, spilled_bytes) = (broker.disk_bytes(""), broker.disk_bytes("segments"));
     broker.kill();
     let began = Instant::now();
     broker.start()?;
     let restart_seconds = began.elapsed().as_secs_f64();
-    let resident_restarted = usage(broker.pid()?)?.resident_bytes;
+    let resident_restarted = usage(broker.id())?.resident_bytes;
     let began = Instant::now();
     let drained = drain(&broker, args, per_session)?;
     Ok(Report {
@@ -165,7 +165,7 @@ fn topic(number: usize) -> String {
 
 /// Makes the sessions, and leaves them; gives the broker's memory then.
 fn make_sessions(broker: &Broker, sessions: usize) -> Result<u64> {
-    let address = broker.address();
+    let address = broker.address;
     let make = |first: usize| {
         for number in (first..sessions).step_by(CONNECTING) {
             let mut client = Client::connect(address, &session(number), true)?;
@@ -180,19 +180,19 @@ fn make_sessions(broker: &Broker, sessions: usize) -> Result<u64> {
         let mut ended = threads.into_iter().map(|thread| thread.join());
         ended.try_for_each(|made| made.unwrap_or_else(|_| bail!("a thread panicked")))
     })?;
-    Ok(usage(broker.pid()?)?.resident_bytes)
+    Ok(usage(broker.id())?.resident_bytes)
 }
 
 /// Publishes all messages; gives the seconds it took, and the most memory that the broker had.
 fn fill(broker: &Broker, args: &QueuedArgs, per_session: usize) -> Result<(f64, u64)> {
     let began = Instant::now();
-    let mut publisher = Client::connect(broker.address(), "queued-publisher", false)?;
+    let mut publisher = Client::connect(broker.address, "queued-publisher", false)?;
     let mut peak = 0;
     for number in 0..per_session {
         for session in 0..args.sessions {
             publisher.publish(&topic(session), args.size, number as u64)?;
         }
-        peak = peak.max(usage(broker.pid()?)?.resident_bytes);
+        peak = peak.max(usage(broker.id())?.resident_bytes);
     }
     publisher.wait_for_acknowledgements()?;
     let seconds = began.elapsed().as_secs_f64();
@@ -205,7 +205,7 @@ fn drain(broker: &Broker, args: &QueuedArgs, per_session: usize) -> Result<usize
     let sessions = args.drain.min(args.sessions);
     for place in 0..sessions {
         let number = place * args.sessions / sessions;
-        let mut client = Client::connect(broker.address(), &session(number), true)?;
+        let mut client = Client::connect(broker.address, &session(number), true)?;
         client.fetch(per_session, args.size).with_context(|| session(number))?;
         client.disconnect()?;
     }

@@ -62,18 +62,18 @@ pub fn main(args: &SchemasArgs) -> Result<()> {
 fn measure(args: &SchemasArgs, sample: Sample, validator: Option<Validator>) -> Result<[f64; 2]> {
     let folder = tempfile::tempdir().context("make a temporary folder")?;
     let binaries = binaries(args.binaries.as_deref())?;
-    let mut broker = Broker::new(&binaries, folder.path(), "workers = 1", 0)?;
+    let mut broker = Broker::new(&binaries, folder, "workers = 1", 0);
     if validator.is_none() {
-        broker.append(&sample.table()?)?;
+        broker.append(&sample.table()?);
     }
     broker.start()?;
     if validator.is_none() {
-        work::ensure_checked(broker.address(), work::TOPIC)?;
+        work::ensure_checked(broker.address, work::TOPIC)?;
     }
     let mut traffic = Traffic::of(sample.payload());
-    let mut consumer = work::subscribed(broker.address(), Session::Clean, QoS::AtMostOnce)?;
-    let mut publisher = work::connect(broker.address(), "publisher", Session::Clean)?;
-    let (pid, length) = (broker.pid()?, Duration::from_secs(args.seconds));
+    let mut consumer = work::subscribed(broker.address, Session::Clean, QoS::AtMostOnce)?;
+    let mut publisher = work::connect(broker.address, "publisher", Session::Clean)?;
+    let (pid, length) = (broker.id(), Duration::from_secs(args.seconds));
     // The publisher is at most three rounds ahead, so the broker drops nothing.
     let (announce, rounds) = mpsc::sync_channel::<u32>(1);
     let consuming = std::thread::spawn(move || -> Result<Duration> {
