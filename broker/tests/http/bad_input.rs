@@ -1,6 +1,6 @@
 //! Requests that are wrong, huge or slow, and those of web pages.
 
-use super::{Raw, check, single};
+use super::{Raw, check, single, standalone};
 use crate::support::client::Client;
 
 #[test]
@@ -51,7 +51,7 @@ fn a_wrong_request_is_told_what_to_change_and_publishes_nothing() {
 
 #[test]
 fn a_huge_request_is_refused_before_its_end() {
-    let Some((broker, _, address)) = single("") else { return };
+    let (broker, address) = standalone("");
     let (mut device, large) = (broker.subscriber("a"), "x".repeat(300_000));
     for (rest, status) in [
         ("content-length: 99999999999\r\nexpect: 100-continue\r\n\r\n".to_owned(), 413),
@@ -68,7 +68,7 @@ fn a_huge_request_is_refused_before_its_end() {
 
 #[test]
 fn a_slow_head_or_body_is_refused() {
-    let Some((_broker, _, address)) = single("[mqtt]\nconnect_timeout_seconds = 3") else { return };
+    let (_broker, address) = standalone("[mqtt]\nconnect_timeout_seconds = 3");
     std::thread::scope(|scope| {
         for text in ["POST /topi", "POST /topics/a HTTP/1.1\r\ncontent-length: 9\r\n\r\nx"] {
             scope.spawn(move || {
@@ -82,7 +82,7 @@ fn a_slow_head_or_body_is_refused() {
 
 #[test]
 fn a_client_that_leaves_at_once_has_published_only_if_its_request_was_whole() {
-    let Some((broker, _, address)) = single("") else { return };
+    let (broker, address) = standalone("");
     let mut device = broker.subscriber("a");
     for body in ["cut", "whole"] {
         let request = format!("POST /topics/a HTTP/1.1\r\ncontent-length: 5\r\n\r\n{body}");

@@ -13,8 +13,9 @@ use serde_json::json;
 use test_kit::certificates::der;
 use test_servers::hs256;
 
-use super::{Curl, Raw, brokers, check};
+use super::{Curl, Raw, brokers, check, http_cluster};
 use crate::console::ask;
+use crate::support::broker::Broker;
 use crate::support::client::DISCONNECT;
 use crate::support::node::policy;
 
@@ -43,41 +44,71 @@ fn basic(login: &str) -> String {
     format!("authorization: Basic {}\r\n", STANDARD.encode(login))
 }
 
+const USERS: [&str; 3] = ["pump", "fan", "pinned"];
+
+/// A broker that enforces [`own_topics`] for the [`USERS`].
+fn with_users() -> Broker {
+    let (broker, wanted) = (http_cluster(1, |_| {}).remove(0), own_topics(&USERS));
+    broker.change_policy(&policy(&["pump"]), &wanted);
+    broker.until_enforced(&wanted.revision().to_string());
+    broker
+}
+
 #[test]
-fn each_request_on_a_proxys_connection_has_the_rights_and_keys_of_its_own_login() {
-    let Some(brokers) = brokers(1, |_| {}) else { return };
-    let (broker, both) = (&brokers[0], own_topics(&["pump", "fan", "pinned"]));
-    broker.change_policy(&policy(&["pump"]), &both);
-    broker.until_enforced(&both.revision().to_string());
+fn each_request_on_a_shared_connection_has_the_permissions_of_its_own_login() {
+    let broker = with_users();
     let mut device = broker.plain("pump");
     device.subscribe("pump/a", 0);
     let address = broker.process.listener("http");
     let (mut proxy, pump, fan) = (Raw::to(address), basic("pump:secret"), basic("fan:secret"));
     let logins = broker.metric(r#"authentications_total{outcome="verified"}"#);
-    check(&proxy.ask("POST /topics/pump/a", &format!("{pump}idempotency-key: k\r\n")), 200, "");
+    check(&proxy.ask("POST /topics/pump/a", &pump), 200, "");
     check(&proxy.ask("POST /topics/by-id/pump", &pump), 403, "not allowed to publish");
     check(&proxy.ask("POST /topics/pump/a?reply=1s", &pump), 403, "subscribe to replies/pump/a/");
     assert_eq!(broker.metric(r#"authentications_total{outcome="verified"}"#), logins + 1);
     check(&proxy.ask("POST /topics/pump/a", &fan), 403, "");
     check(&proxy.ask("GET /retained/pump/a", &fan), 403, "not allowed to subscribe");
-    let keyed = format!("{fan}idempotency-key: k\r\n");
-    check(&proxy.ask("POST /topics/pump/a", &keyed), 403, "");
-    check(&proxy.ask("POST /topics/fan/a", &keyed), 202, "");
     check(&proxy.ask("POST /topics/fan/a", ""), 401, "www-authenticate: Basic");
     proxy.until_closed();
     check(&Raw::to(address).ask("POST /topics/fan/a", &basic("fan:guess")), 401, "wrong");
     check(&Raw::to(address).ask("POST /topics/pinned/a", &basic("pinned:secret")), 403, "#http");
     assert_eq!((&*device.message().0, device.message_before_ping()), ("pump/a", None));
+}
 
-    let [deleted, drained] = [&fan, &pump].map(|login| {
-        let mut kept = Raw::to(address);
-        check(&kept.ask("POST /topics/other", login), 403, "");
-        kept
-    });
-    let fan = Record::Client(both.client("fan").unwrap().clone());
-    let removal = json!(both.change(Vec::new(), vec![fan.key()]).unwrap()).to_string();
+#[test]
+fn users_on_a_shared_connection_do_not_share_idempotency_keys() {
+    let broker = with_users();
+    let mut device = broker.plain("pump");
+    device.subscribe("pump/a", 0);
+    let mut proxy = Raw::to(broker.process.listener("http"));
+    let [pump, fan] = ["pump:secret", "fan:secret"].map(|it| basic(it) + "idempotency-key: k\r\n");
+    check(&proxy.ask("POST /topics/pump/a", &pump), 200, "");
+    check(&proxy.ask("POST /topics/pump/a", &fan), 403, "");
+    check(&proxy.ask("POST /topics/fan/a", &fan), 202, "");
+}
+
+/// A keep-alive connection that has logged in.
+fn idle(broker: &Broker, login: &str) -> Raw {
+    let mut connection = Raw::to(broker.process.listener("http"));
+    check(&connection.ask("POST /topics/other", &basic(login)), 403, "");
+    connection
+}
+
+#[test]
+fn deleting_a_user_closes_only_its_idle_connections() {
+    let (broker, all) = (with_users(), own_topics(&USERS));
+    let (deleted, mut other) = (idle(&broker, "fan:secret"), idle(&broker, "pump:secret"));
+    let fan = Record::Client(all.client("fan").unwrap().clone());
+    let removal = json!(all.change(Vec::new(), vec![fan.key()]).unwrap()).to_string();
     assert_eq!(broker.call("POST", path::POLICY_CHANGES, &removal).0, 200);
     deleted.until_closed();
+    check(&other.ask("POST /topics/pump/a", &basic("pump:secret")), 202, "");
+}
+
+#[test]
+fn a_drain_closes_idle_connections() {
+    let broker = with_users();
+    let drained = idle(&broker, "pump:secret");
     assert_eq!(broker.call("POST", path::DRAIN, r#"{"enabled": true}"#).0, 200);
     drained.until_closed();
 }
@@ -118,7 +149,7 @@ fn certificates_and_tokens_log_in_and_revocations_and_bans_hold() {
 
 #[test]
 fn an_mqtt_client_with_the_callers_identifier_keeps_its_session_beside_them() {
-    let Some(brokers) = brokers(1, |_| {}) else { return };
+    let brokers = http_cluster(1, |_| {});
     let (broker, login) = (&brokers[0], basic("pump:secret"));
     let mut namesake = broker.plain("#http");
     namesake.subscribe("pump/a", 0);

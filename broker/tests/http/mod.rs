@@ -95,25 +95,40 @@ impl Raw {
 
 /// The table of a listener for everybody, with more keys; `None` without curl.
 pub(crate) fn listener(keys: &str) -> Option<(String, SocketAddr)> {
-    let address = test_kit::has(&["curl"]).then(free_address)?;
+    test_kit::has(&["curl"]).then(|| listener_table(keys))
+}
+
+fn listener_table(keys: &str) -> (String, SocketAddr) {
+    let address = free_address();
     let table = format!(
         "[[listeners]]\nname = 'web'\nprotocol = 'http'\nhttp_publish = true\naddress = '127.0.0.1'\n\
          port = {}\nanonymous = true\nacknowledge_plaintext = true\n{keys}\n",
         address.port()
     );
-    Some((table, address))
+    (table, address)
 }
 
 /// A stand-alone broker with such a listener.
 fn single(keys: &str) -> Option<(Single, Curl, SocketAddr)> {
-    let (table, address) = listener(keys)?;
+    let (broker, address) = test_kit::has(&["curl"]).then(|| standalone(keys))?;
+    Some((broker, Curl::plain(address), address))
+}
+
+/// The same, for tests that don't need curl.
+fn standalone(keys: &str) -> (Single, SocketAddr) {
+    let (table, address) = listener_table(keys);
     let broker = Single::started(&table);
     eventually("it listens", || TcpStream::connect(address).is_ok());
-    Some((broker, Curl::plain(address), address))
+    (broker, address)
 }
 
 /// Brokers with the listeners `http` and `https`; `None` without curl.
 fn brokers(size: usize, change: impl Fn(&mut RawConfig)) -> Option<Vec<Broker>> {
+    test_kit::has(&["curl"]).then(|| http_cluster(size, change))
+}
+
+/// The same, for tests that don't need curl.
+fn http_cluster(size: usize, change: impl Fn(&mut RawConfig)) -> Vec<Broker> {
     let add = |raw: &mut RawConfig| {
         for (like, protocol) in [Protocol::Http, Protocol::Https].into_iter().enumerate() {
             let (name, like) = (protocol.as_str().into(), raw.listeners[like].clone());
@@ -121,9 +136,9 @@ fn brokers(size: usize, change: impl Fn(&mut RawConfig)) -> Option<Vec<Broker>> 
         }
         change(raw);
     };
-    let brokers = test_kit::has(&["curl"]).then(|| Broker::cluster_with(size, add))?;
+    let brokers = Broker::cluster_with(size, add);
     brokers.iter().for_each(|broker| broker.until_feature_level(8));
-    Some(brokers)
+    brokers
 }
 
 /// Checks the status, and that the headers or the body hold a text.

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::{BAD, GOOD, TEMPERATURE, TOO_HOT, assert_passes, assert_refused, json_schema, table};
 use crate::rules::single::Single;
-use crate::support::client::{PUBACK, publish, publish_qos1};
+use crate::support::client::{PINGRESP, PUBACK, publish, publish_qos1};
 
 #[test]
 fn the_way_of_a_message_has_the_verdict_of_its_schemas_and_follows_a_diversion() {
@@ -49,15 +49,18 @@ fn an_empty_retained_payload_deletes_on_a_checked_topic() {
     let broker = Single::started(&table("t", "", &[&json_schema(TEMPERATURE)]));
     let mut pump = broker.client("pump");
     assert_refused(&mut pump, "t", b"", "schema t: ");
-    let mut retain = |payload: &[u8]| {
+    let mut reader = broker.subscriber("t");
+    for (payload, retained) in [(GOOD, Some(GOOD)), (&[][..], None)] {
         pump.send(&publish_qos1("t", payload, true));
-        assert_ne!(pump.expect(PUBACK).body.get(2), Some(&0x99));
-    };
-    retain(GOOD);
-    assert_eq!(broker.subscriber("t").message().1, GOOD);
-    retain(b"");
-    let left = broker.subscriber("t").message_before_ping();
-    assert!(left.is_none_or(|(_, payload)| payload.is_empty()));
+        assert_eq!(pump.expect(PUBACK).body.get(2).unwrap_or(&0), &0);
+        // After the live copy, only a retained message can follow a new subscription.
+        assert_eq!(reader.message().1, payload);
+        reader.subscribe("t", 0);
+        assert_eq!(reader.message_before_ping().map(|it| it.1).as_deref(), retained);
+        if retained.is_some() {
+            reader.expect(PINGRESP);
+        }
+    }
 }
 
 #[test]

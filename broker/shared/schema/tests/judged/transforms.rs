@@ -110,6 +110,7 @@ fn protobuf_becomes_json_and_json_becomes_protobuf() {
 fn the_transformations_of_the_manual_compile() {
     let manual = include_str!("../../../../../docs/reference/schemas.md");
     let section = manual.split("\n## ").find(|it| it.starts_with("Transformations")).unwrap();
+    assert!(section.contains("```sql"), "the section has no SQL example");
     for block in section.split("```sql").skip(1) {
         broker_sql::Transform::parse(block.split("```").next().unwrap()).unwrap();
     }
