@@ -1,15 +1,12 @@
 //! The generator end to end, against a broker of a hundred lines that copies packets and can be made to misbehave.
 
-#![expect(clippy::unwrap_used, reason = "a failed step fails the test")]
-
-mod support;
-
 use std::time::{Duration, Instant};
 
 use mqtt_bench::load::{self, Plan, Topology};
 use mqtt_bench::target::{Login, Target, Version};
 use mqtt_bench::{idle, returning, subscribe};
-use support::{Behaviour, Broker};
+
+use crate::support::{Behaviour, Broker};
 
 fn target(broker: &Broker, version: Version) -> Target {
     let login = Login { username: "bench".into(), password: Some("secret".into()) };

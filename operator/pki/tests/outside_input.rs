@@ -1,7 +1,5 @@
 //! Signing requests and certificate chains as others make them. The requests come from the `openssl` program.
 
-#![expect(clippy::unwrap_used, reason = "a test ends where something fails")]
-
 use std::process::Command;
 use std::time::Duration;
 

@@ -1,5 +1,4 @@
 //! When a revocation list is signed again, and what it then says.
-#![allow(clippy::unwrap_used, reason = "a test ends where something unexpected happens")]
 
 use std::time::Duration;
 

@@ -1,5 +1,4 @@
 //! ACL files decide as Mosquitto's program was seen to decide.
-#![allow(clippy::unwrap_used, reason = "a test ends where something unexpected happens")]
 
 use std::path::Path;
 

@@ -1,6 +1,5 @@
 //! `mosquitto.db` in each version, whole, cut and damaged, and through a snapshot and back. The SQLite
 //! plugin's file.
-#![allow(clippy::unwrap_used, reason = "a test ends where something unexpected happens")]
 
 use broker_core::cluster_state::{PlainState, StateSnapshot};
 use broker_core::session::InFlightState;

@@ -1,7 +1,4 @@
 //! Whole configurations: what becomes of them, and what is said of bad ones.
-#![allow(clippy::unwrap_used, reason = "a test ends where something unexpected happens")]
-
-mod bridges;
 
 use std::fmt::Write as _;
 use std::net::{IpAddr, Ipv4Addr};
@@ -65,7 +62,7 @@ golden!(
     transports
 );
 
-fn options() -> Options<'static> {
+pub(crate) fn options() -> Options<'static> {
     let transient_dir = Path::new("/tmp/transient");
     Options { ports: &[], verbose: false, quiet: false, is_daemon: false, transient_dir }
 }
@@ -81,7 +78,7 @@ fn the_port_of_the_command_line_is_for_a_configuration_without_listeners() {
 }
 
 /// One text, as the only file.
-struct One<'a>(&'a str);
+pub(crate) struct One<'a>(pub(crate) &'a str);
 
 impl Source for One<'_> {
     fn read(&mut self, _: &str) -> Result<String, String> {

@@ -1,7 +1,5 @@
 //! The topic trees against the plain statement of the matching rules.
 
-#![expect(clippy::unwrap_used, reason = "a failed step fails the test")]
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 

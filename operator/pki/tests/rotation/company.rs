@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use operator_pki::{Purpose, SecretData};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose};
 
-use crate::world::{DAY, start};
+use super::world::{DAY, start};
 
 pub(crate) struct Ca {
     params: CertificateParams,

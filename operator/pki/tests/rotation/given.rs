@@ -2,8 +2,8 @@
 
 use operator_pki::{Phase, Purpose, Standing, have_one_source};
 
-use crate::company::{Ca, put, valid};
-use crate::world::{DAY, World, count, start, text};
+use super::company::{Ca, put, valid};
+use super::world::{DAY, World, count, start, text};
 
 /// Gives the device the new bundle, and says so.
 fn hand_out_next_root(world: &mut World) {

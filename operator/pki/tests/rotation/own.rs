@@ -2,7 +2,7 @@
 
 use operator_pki::{Authority, CertificateFacts, Counters, Phase, Purpose, Standing};
 
-use crate::world::{World, count, text};
+use super::world::{World, count, text};
 
 fn raised(role: &str) -> Counters {
     let of = |own| u32::from(own == role);

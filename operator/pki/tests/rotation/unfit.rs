@@ -7,8 +7,8 @@ use rcgen::{
     ExtendedKeyUsagePurpose, GeneralSubtree, IsCa, KeyUsagePurpose, NameConstraints,
 };
 
-use crate::company::{Ca, put, valid};
-use crate::world::{DAY, World, start};
+use super::company::{Ca, put, valid};
+use super::world::{DAY, World, start};
 
 const HOUR: SignedDuration = SignedDuration::from_hours(1);
 

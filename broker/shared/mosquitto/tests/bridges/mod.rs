@@ -4,7 +4,7 @@ use broker_config::Direction::{Both, In, Out};
 use broker_config::{BridgeProfile, BridgeSpec, Notifications, TlsMode};
 use broker_mosquitto::{Translation, translate};
 
-use crate::{One, options};
+use crate::golden::{One, options};
 
 fn read(lines: &str) -> Result<Translation, String> {
     translate(Some("m"), &mut One(&format!("connection up\n{lines}")), options())

@@ -1,8 +1,6 @@
 //! Rotations on an injected clock. The operator is killed after every write, brokers load their
 //! files at different moments, and after each event every party must still accept every other.
 
-#![expect(clippy::unwrap_used, reason = "a test ends where something fails")]
-
 mod company;
 mod given;
 mod own;
