@@ -11,7 +11,7 @@ use broker_admin_api::{
 };
 use broker_core::topic::{LEVELS_MAX, TopicFilter, TopicName};
 use broker_logins::{Identity, Question, User};
-use broker_policy::outside::OutsideUser;
+use broker_policy::outside::{OutsideUser, mounted};
 use broker_policy::{Action, Because, Explanation, Policy, RecordKey};
 use broker_records::Actor;
 
@@ -56,6 +56,7 @@ async fn explain(
         true => listener(&context, &actor, None, &client_id).await?.0,
         false => 0,
     };
+    let username = on_listener(&context, listener, username);
     let (client, text) = (policy.authorizer(username.as_deref(), &client_id), topic.clone());
     let decided = inspect(any_worker(&context)?, move |inspector, _, _| {
         inspector.explain_access(&client, listener, action, &text)
@@ -74,6 +75,17 @@ async fn explain(
         sentence += &format!("; the topic resolves to {real}");
     }
     Ok(Json(AccessDecision { revision, refusal, explanation, identity, sentence, source }))
+}
+
+/// The stored username as that listener would give it, whose mount point applies to a login's ACL.
+pub(super) fn on_listener(
+    context: &AdminContext,
+    listener: u8,
+    name: Option<String>,
+) -> Option<String> {
+    let listener = context.config.listeners.get(usize::from(listener));
+    let mount_point = listener.and_then(|it| it.mqtt.mount_point.as_deref());
+    mounted(name.as_deref()?, mount_point).map(|it| it.to_string()).or(name)
 }
 
 async fn effective(

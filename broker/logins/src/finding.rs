@@ -98,7 +98,16 @@ impl User {
         grants.sort_unstable();
         grants.dedup();
         let source = source.to_owned();
-        let mut user = OutsideUser { source, groups, quotas, grants, is_superuser, is_asked, acl };
+        let mut user = OutsideUser {
+            source,
+            groups,
+            quotas,
+            grants,
+            is_superuser,
+            is_asked,
+            acl,
+            mount_point: None,
+        };
         let mut rights = if is_asked { Rights::Remote } else { Rights::Stored };
         let mut stored_name = user.stored_name(&name);
         if stored_name.len() > STORED_BYTES_MAX {

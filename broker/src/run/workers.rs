@@ -74,7 +74,7 @@ fn log_mistaken_denials(policy: &Policy) {
         Some((&role.name, mistake?))
     });
     for (role, error) in mistakes.take(ROLES_MAX) {
-        tracing::warn!(role, %error, "a stored ACL denies nothing");
+        tracing::warn!(role, %error, "a stored Deny has a mistaken placeholder");
     }
 }
 

@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use broker_core::engine::{AuthOutcome, AuthProof, AuthRequest};
 use broker_logins::Question;
-use broker_policy::outside::in_realm;
+use broker_policy::outside::{in_realm, mounted};
 use broker_policy::{RefusalReason, realm};
 use zeroize::Zeroizing;
 
@@ -69,6 +69,9 @@ impl Worker {
         let admitted = login.and_then(|(login, topics)| {
             let name = topics.as_ref().map_or(login.stored_name(), |topics| &topics.stored_name);
             let username = in_realm(self.realm_of(socket.listener), name);
+            let listener = self.shared.engine.listeners.get(usize::from(socket.listener.0));
+            let mount_point = listener.and_then(|it| it.mount_point.as_deref());
+            let username = mounted(&username, mount_point).unwrap_or(username);
             request.policy.admits(Some(&username), request.client_id.as_str())?;
             Ok((Box::new(login), topics, Some(username)))
         });

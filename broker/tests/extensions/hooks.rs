@@ -161,6 +161,11 @@ fn subscribe_and_unsubscribe_are_asked_about_each_filter_and_may_change_it() {
     for options in [Options::new("clean"), durable("durable")] {
         let mut reader = rig.peer_with(&options);
         assert_eq!(reader.subscribe("$share/g/#"), reply(0xa2, "extension filters: no wildcards"));
+        assert_eq!(reader.subscribe("$share/h/#"), reply(0xa2, "extension filters: no wildcards"));
+        for filter in ["$share/h/new", "$share/h/old"] {
+            assert_eq!(reader.subscribe("$share/h/old"), reply(1, ""));
+            assert_eq!(reader.unsubscribe(filter), reply(0, ""));
+        }
         reader.ask_for(&["alarm", "#", "old"]);
         let Packet::SubAck(answer) = reader.packet() else { panic!("no SUBACK") };
         assert!(answer.reason_codes.iter().map(|code| code.as_u8()).eq([2, 0xa2, 1]));

@@ -90,15 +90,15 @@ fn a_persistence_file_without_a_location_may_be_an_absolute_path() {
 }
 
 #[test]
-fn topic_lines_are_taken_as_written() {
+fn topic_lines_are_taken_as_written_and_a_deny_also_as_a_pattern() {
     let mut broker = Mosquitto::new();
     broker.write("rights", "topic deny a%cb/#\ntopic deny %c/x\ntopic +/x\ntopic caf%c3%a9\n");
     start(&mut broker, "acl_file rights\n");
     let mut client = broker.client("7", None, b"");
-    for topic in ["a%cb/x", "%c/x", "caf73%a9"] {
+    for topic in ["a%cb/x", "%c/x", "7/x", "caf73%a9"] {
         assert_eq!(publish(&mut client, topic, false), NOT_AUTHORIZED, "{topic}");
     }
-    for topic in ["a7b/x", "7/x", "caf%c3%a9"] {
+    for topic in ["a7b/x", "8/x", "caf%c3%a9"] {
         assert_ne!(publish(&mut client, topic, false), NOT_AUTHORIZED, "{topic}");
     }
 }
@@ -136,7 +136,7 @@ fn an_unusable_acl_of_dynamic_security_is_named_with_a_warning_if_it_denies() {
         for allow in [false, true] {
             let (code, output) = test_config(&with_roles(&[(kind, topic, allow)]), PLUGIN);
             assert_eq!(code, 0, "{output}");
-            assert_eq!(output.contains("although it denies access"), !allow, "{output}");
+            assert_eq!(output.contains("denies all that it could mean"), !allow, "{output}");
             assert!(output.contains("rights:1: "), "{output}");
         }
     }

@@ -54,7 +54,7 @@ fn a_stored_denial_with_another_brokers_placeholder_is_logged_at_startup() {
     world.upsert(vec![Record::Role(Role { acls, ..Role::new("old") })]);
     world.broker.process.stop();
     world.broker.restart();
-    assert_eq!(world.broker.process.log("a stored ACL denies nothing")["role"], "old");
+    assert_eq!(world.broker.process.log("a stored Deny has a mistaken placeholder")["role"], "old");
 }
 
 fn configure(raw: &mut RawConfig) {

@@ -300,7 +300,8 @@ impl Authorise {
 
 impl Subscribe {
     getters! {
-        /// The topic filter as the client wrote it, also with `$share/GROUP/`.
+        /// The topic filter as the client wrote it, also with `$share/GROUP/`. For a shared
+        /// subscription, the hook is then called again without that prefix.
         filter -> &str = string(Field::Topic) or "";
         /// The highest QoS that the client wants.
         qos -> u32 = number(Number::Qos) or 0;

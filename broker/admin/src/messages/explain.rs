@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use super::content::{check_topic, packet, payload, qos};
 use super::receivers::Receivers;
 use super::{AdminContext, Refusal, invalid};
-use crate::access::{Login, login};
+use crate::access::{Login, login, on_listener};
 use crate::extensions::at_delivery;
 use crate::paging::limit;
 use crate::peers::{Question, everywhere};
@@ -72,6 +72,7 @@ pub(super) async fn explain(
         login(&context, &policy, username, &request.client_id, None).await?;
     let (number, listener) =
         listener(&context, &actor, request.listener.as_ref(), &request.client_id).await?;
+    let username = on_listener(&context, number, username);
     let (asked, user, sent) = (Arc::clone(&request), username.clone(), Arc::clone(&bytes));
     let admission = inspect(any_worker(&context)?, move |inspector, now, _| {
         let author = Author { client_id: &asked.client_id, username: user.as_deref() };

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use broker_policy::authorizer::after_group;
 use broker_policy::{Action, Authorizer, Grants};
 
 use crate::types::Millis;
@@ -59,6 +60,16 @@ impl Asked {
     /// retried before the response, so its request is always new.
     pub(crate) fn opens(&mut self, action: Action) -> bool {
         action != Action::Receive || !std::mem::replace(&mut self.holds_delivery, true)
+    }
+
+    /// Whether a subscription is refused as written, or for the real filter behind `$share/GROUP/`.
+    pub(crate) fn refuses_filter(&self, client: &Authorizer, filter: &str) -> bool {
+        let refuses =
+            |it: &str| self.answer(Millis(0), client, Action::Subscribe, it) == Some(false);
+        // Grants resolve the prefix themselves.
+        let real = after_group(filter).filter(|_| self.grants.is_none());
+        refuses(filter)
+            || real.is_some_and(|it| client.is_asked(Action::Subscribe, it) && refuses(it))
     }
 
     /// Keeps the answers to a question, and closes it.

@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use broker_policy::authorizer::after_group;
 use broker_policy::{Action, Authorizer, Grants};
 
 use super::{Effect, Engine};
@@ -93,6 +94,11 @@ impl Engine {
                     .map_or_else(|| one.filter.into(), String::into_boxed_str)
             })
             .filter(|filter| client.is_asked(Action::Subscribe, filter))
+            .flat_map(|filter| {
+                let real = after_group(&filter).filter(|it| client.is_asked(Action::Subscribe, it));
+                let real = real.map(Box::<str>::from);
+                std::iter::once(filter).chain(real)
+            })
             .collect();
         let asked = self.connections.get_mut(id).and_then(|state| state.asked.as_mut());
         let Some(asked) = asked else { return Ok(()) };
@@ -129,8 +135,7 @@ impl Connection {
     /// Whether the source has refused a filter of the SUBSCRIBE that is being handled.
     pub(super) fn source_refuses(&self, client: &Authorizer, filter: &str) -> bool {
         self.asked.as_ref().is_some_and(|asked| {
-            client.is_asked(Action::Subscribe, filter)
-                && asked.answer(Millis(0), client, Action::Subscribe, filter) == Some(false)
+            client.is_asked(Action::Subscribe, filter) && asked.refuses_filter(client, filter)
         })
     }
 }

@@ -131,7 +131,7 @@ impl Engine {
         let delay = self.config.delay_of(publish.topic).ok_or(ReasonCode::TopicNameInvalid)?;
         let (seconds, topic) = (delay.0, &*delay.1);
         let session = self.sessions.get(slot).ok_or(ReasonCode::UnspecifiedError)?;
-        if !Self::may_delay(&session.authorizer, &Publish { topic, ..*publish }) {
+        if !Self::may_delay(&session.authorizer, seconds, &Publish { topic, ..*publish }) {
             return Err(ReasonCode::NotAuthorized);
         }
         let message = Message::new(&Publish { topic, ..*publish }, expiry(now, publish))
@@ -157,10 +157,11 @@ impl Engine {
     }
 
     /// No source can be asked when the message is due, so only a rule allows it.
-    pub(super) fn may_delay(client: &Authorizer, publish: &Publish<'_>) -> bool {
+    pub(super) fn may_delay(client: &Authorizer, seconds: u32, publish: &Publish<'_>) -> bool {
         let Publish { topic, qos, retain, .. } = *publish;
         Self::may_publish(client, topic)
             && client.allows_flags(Action::Publish, topic, qos, retain)
+            && client.delay_denial(seconds, topic).is_none()
             && !client.is_asked(Action::Publish, topic)
     }
 

@@ -1,9 +1,14 @@
 //! The source `redis`.
 
+use std::collections::BTreeMap;
+use std::sync::Once;
+
 use broker_config::{RedisLayout, RedisSource};
 use broker_logins::{Answer, Identity, Question};
+use broker_policy::login_acl::{self, LoginRule};
 use futures::future::BoxFuture;
 use redis::{Cmd, FromRedisValue, cmd};
+use serde_json::{Value, json};
 
 use crate::driver::Ask;
 use crate::entry::{self, Entry, READ, SUBSCRIBE, TOPICS_MAX, WRITE};
@@ -27,7 +32,11 @@ impl Redis {
     }
 
     async fn send<T: FromRedisValue>(&self, command: &Cmd) -> Result<T> {
-        let reply = self.servers.ask(command).await?.extract_error().map_err(|error| {
+        self.decode(self.servers.ask(command).await?.extract_error())
+    }
+
+    fn decode<T: FromRedisValue>(&self, reply: redis::RedisResult<redis::Value>) -> Result<T> {
+        let reply = reply.map_err(|error| {
             let failure = match error.code() {
                 // The user name chooses the key.
                 Some("WRONGTYPE" | "NOPERM") => Failure::User(error.to_string()),
@@ -48,6 +57,21 @@ impl Redis {
         };
         let fields = names.into_iter().zip(values);
         Ok(Entry(fields.filter_map(|(name, v)| Some((name.into(), entry::text(&v?)))).collect()))
+    }
+
+    /// Reads the hash of EMQX's Redis authoriser.
+    async fn acl(&self, key: &str) -> Result<Vec<LoginRule>> {
+        static WARNING: Once = Once::new();
+        let mut command = cmd("HGETALL");
+        let reply = self.servers.ask(command.arg(key)).await?.extract_error();
+        // Earlier versions needed no access to these keys, and most servers have none of them.
+        if reply.as_ref().is_err_and(|error| error.code() == Some("NOPERM")) {
+            WARNING.call_once(|| {
+                tracing::warn!("cannot read ACLs from Redis: allow HGETALL on mqtt_acl:*");
+            });
+            return Ok(Vec::new());
+        }
+        allow_list(self.decode(reply)?)
     }
 
     async fn add_rights(&self, key: &str, identity: &mut Identity) -> Result<()> {
@@ -73,6 +97,35 @@ impl Redis {
     }
 }
 
+/// Each field is a topic filter. Its value is an action, EMQX 4's number for one, or a rule as JSON.
+/// Unless the hash is empty, all other topics are denied.
+fn allow_list(fields: BTreeMap<String, String>) -> Result<Vec<LoginRule>> {
+    let parse =
+        |acl| login_acl::parse(&acl).map_err(|error| Failure::User(format!("mqtt_acl: {error}")));
+    let rule = |(topic, value): (String, String)| {
+        let action = match &*value {
+            "1" => "subscribe",
+            "2" => "publish",
+            "3" => "all",
+            other => other,
+        };
+        let mut rule = json!({"permission": "allow", "action": action, "topic": topic});
+        for (key, value) in
+            serde_json::from_str::<BTreeMap<String, Value>>(&value).unwrap_or_default()
+        {
+            rule[key] = value;
+        }
+        rule
+    };
+    let mut rules: Vec<_> = fields.into_iter().map(rule).collect();
+    // A hash has no order, so deny rules go first.
+    rules.sort_by_key(|rule| rule["permission"] == "allow");
+    match rules.is_empty() {
+        true => Ok(Vec::new()),
+        false => Ok([parse(Value::Array(rules))?, parse(json!({}))?].concat()),
+    }
+}
+
 impl Ask for Redis {
     fn ask<'a>(&'a self, question: &'a Question, _: u64) -> BoxFuture<'a, Result<Answer>> {
         Box::pin(async move {
@@ -88,6 +141,11 @@ impl Ask for Redis {
             let mut answer = entry.answer(&question.username, self.config.salt_encoding)?;
             if let Answer::Hash(_, identity) = &mut answer {
                 self.add_rights(&key, identity).await?;
+                if self.config.layout == RedisLayout::Hash && pattern.contains("mqtt_user:") {
+                    let pattern = pattern.replace("mqtt_user:", "mqtt_acl:");
+                    let acl = self.acl(&pattern.replace("{username}", &question.username)).await?;
+                    restrictions::narrow(identity, Identity { acl, ..Identity::default() })?;
+                }
             }
             Ok(answer)
         })

@@ -28,14 +28,15 @@ pub(crate) fn read(file: Named<'_>, texts: &PolicyTexts<'_>) -> Result<ReadPolic
         Faults(vec![Fault::Line { at: at(line), problem }])
     })?;
     let warnings = imported.skipped.iter().map(|entry| {
-        let danger = if imported.denials.contains(&entry.path) {
-            ", although it denies access: correct it"
-        } else {
-            ""
+        let outcome = match (imported.denials.contains(&entry.path), entry.path.contains("/acls/"))
+        {
+            (true, true) => "it denies all that it could mean until you correct it",
+            (true, false) => "this is left out, although it denies access: correct it",
+            (false, _) => "this is left out",
         };
         Warning {
             at: Some(at(line_of(file.text, &entry.path))),
-            message: format!("{}: {}; this is left out{danger}", entry.entry, entry.reason),
+            message: format!("{}: {}; {outcome}", entry.entry, entry.reason),
         }
     });
     let mistakes = imported.mistaken.iter().map(|entry| Warning {

@@ -72,6 +72,9 @@ pub struct OutsideUser {
     /// The login's own ACL, in order. Brokers below feature level 9 would ignore it.
     #[serde(skip_serializing_if = "is_default")]
     pub acl: Vec<LoginRule>,
+    /// The mount point of the client's listener, if the login has an ACL.
+    #[serde(skip_serializing_if = "is_default")]
+    pub mount_point: Option<String>,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -173,6 +176,14 @@ pub fn with_will(username: &str, topic: &str) -> Option<Arc<str>> {
     let user = OutsideUser { grants: vec![grant], ..OutsideUser::of(username)? };
     let stored = user.stored_name(realm::name_of(Some(username))?);
     (!has_placeholder(topic) && stored.len() <= STORED_BYTES_MAX).then_some(stored)
+}
+
+/// The stored name on a listener with this mount point; `None` if it is unchanged.
+pub fn mounted(username: &str, mount_point: Option<&str>) -> Option<Arc<str>> {
+    let mount_point = Some(mount_point?.to_owned());
+    let user = OutsideUser { mount_point, ..OutsideUser::with_acl(username)? };
+    let parts = realm::split(Some(username));
+    Some(in_realm(parts.realm, &user.stored_name(parts.name?)))
 }
 
 /// Whether a grant with this topic would stand for a name.

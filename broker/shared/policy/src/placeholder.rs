@@ -1,10 +1,11 @@
 //! Placeholders in ACL topics that the broker doesn't substitute. Pure.
 //!
 //! A Deny with one would deny nothing. Every reader of ACLs therefore refuses it, or reports it and
-//! enforces its [`widened`] form. The authoriser itself takes a stored topic as written: brokers of
-//! different versions must agree when they apply the log.
+//! enforces its [`widened`] form. The authoriser corrects those that still reach it, such as ACLs
+//! that an earlier version stored.
 
-use crate::record::{Acl, AclType, Substitution};
+use crate::outside::has_placeholder;
+use crate::record::{Acl, Substitution};
 
 /// Other brokers' spellings of `%u`: EMQX, HiveMQ, RabbitMQ, Solace.
 const USERNAMES: [&str; 4] = ["${username}", "${{username}}", "{username}", "$client-username"];
@@ -78,12 +79,21 @@ pub fn widened(topic: &str) -> String {
 pub fn widen_denial(acl: &mut Acl) {
     if !acl.allow && foreign(&acl.topic).is_some() {
         acl.topic = widened(&acl.topic);
-        acl.acl_type = match acl.acl_type {
-            AclType::SubscribeLiteral => AclType::SubscribePattern,
-            AclType::UnsubscribeLiteral => AclType::UnsubscribePattern,
-            other => other,
-        };
+        acl.acl_type = acl.acl_type.as_pattern();
     }
+}
+
+/// What a Deny with a [`Mistake`] was meant to deny, with `%u` and `%c` substituted anywhere.
+pub(crate) fn corrected_denial(acl: &Acl, names: Substitution) -> Option<Acl> {
+    let names = if acl.acl_type.is_literal() { Substitution::Nowhere } else { names };
+    if acl.allow || Mistake::in_topic(&acl.topic, false, names).is_none() {
+        return None;
+    }
+    // Substitution would break a level such as `caf%c3%a9`.
+    let topic = map_levels(&widened(&translated(&acl.topic)), |level| {
+        if has_placeholder(level) && !has_percent(level, "uc") { "+" } else { level }
+    });
+    Some(Acl { acl_type: acl.acl_type.as_pattern(), topic, ..*acl })
 }
 
 fn map_levels(topic: &str, map: fn(&str) -> &str) -> String {

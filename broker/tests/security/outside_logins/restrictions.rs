@@ -186,3 +186,13 @@ fn a_cluster_below_feature_level_9_refuses_only_logins_with_an_acl() {
     brokers[0].until_feature_level(8);
     assert_eq!(["ann", "bob"].map(|name| code(&brokers[0], name, "any")), [0x88, 0]);
 }
+
+#[test]
+fn a_tokens_acl_is_relative_to_the_mount_point() {
+    let Some((table, address)) = listener("mqtt.mount_point = 'site/'") else { return };
+    let _single = single(&table);
+    drop(Client::plain(address));
+    let curl = Curl::plain(address).with("--oauth2-bearer", token(&acl()));
+    check(&curl.post("/topics/p/live", "x"), 202, "");
+    check(&curl.post("/topics/p/ann", "x"), 403, "");
+}

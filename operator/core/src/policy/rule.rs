@@ -103,13 +103,14 @@ fn check_rule<'a>(index: usize, rule: &'a AclRule, problems: &mut Vec<Problem>) 
     }
 }
 
-/// A note for each Deny that names a prefix which brokers remove before they authorise.
+/// A note for each Deny on a prefix, which restricts only that feature.
 pub(super) fn prefix_notes(rules: &[ValidRule<'_>]) -> impl Iterator<Item = String> {
     rules.iter().filter(|rule| !rule.allows()).filter_map(|rule| {
         let is_named = |prefix: &&str| rule.topics.iter().any(|topic| topic.starts_with(*prefix));
         let (index, prefix) = (rule.index, ["$delayed/", "$stream/"].into_iter().find(is_named)?);
         Some(format!(
-            "spec.rules[{index}]: ACLs apply to the topic behind {prefix}; deny that topic"
+            "spec.rules[{index}]: this Deny needs brokers of 0.3.0 or later, and the topic behind \
+             {prefix} stays accessible without the prefix"
         ))
     })
 }

@@ -87,8 +87,8 @@ impl Engine {
         publish: &Publish<'_>,
     ) -> Handled<Admitted> {
         if let (Some(gate), Some(client)) = (&self.gating.gate, self.sessions.get(session))
-            && let Some((_, topic)) = self.config.delay_of(publish.topic)
-            && Self::may_delay(&client.authorizer, &Publish { topic: &topic, ..*publish })
+            && let Some((seconds, topic)) = self.config.delay_of(publish.topic)
+            && Self::may_delay(&client.authorizer, seconds, &Publish { topic: &topic, ..*publish })
             && let Some(checks) = gate.checks(&topic)
         {
             self.check_budget(now, slot).inspect_err(|_| self.uncount_publish(slot, publish))?;

@@ -1,12 +1,14 @@
 //! The filters of SUBSCRIBE and UNSUBSCRIBE at the hooks: one ruling for each, before any of them counts.
 
+use broker_policy::authorizer::after_group;
+
 use crate::codec::ReasonCode;
 use crate::codec::packet::{Subscribe, SubscribeFilter};
 use crate::connection::{ConnectionSlot, Connections, PauseReason};
 use crate::engine::Engine;
 use crate::engine::receive::{Handled, Interrupt};
 use crate::hooks::{Ruling, Subject, Ticket};
-use crate::types::{Millis, PacketId};
+use crate::types::{Millis, PacketId, QoS};
 
 impl Engine {
     /// The rulings on a packet's filters, as far as a session could hold them.
@@ -20,16 +22,52 @@ impl Engine {
     ) -> Handled<Vec<Ruling>> {
         let earlier = self.connections.hooked_mut(slot).map(|it| std::mem::take(&mut it.rulings));
         let mut rulings = earlier.unwrap_or_default();
-        for subject in
-            subjects.take(self.config.sessions.subscriptions_max as usize).skip(rulings.len())
-        {
+        let written: Vec<_> =
+            subjects.take(self.config.sessions.subscriptions_max as usize).collect();
+        // Shared subscriptions are presented again without `$share/GROUP/`.
+        let shared =
+            || written.iter().enumerate().filter_map(|(at, it)| Some((at, unshared(*it)?)));
+        let real = shared().map(|(_, (_, subject))| subject);
+        for subject in written.iter().copied().chain(real).skip(rulings.len()) {
             let Some(ruling) = self.ask_hooks(now, slot, Ticket::Packet, subject) else {
                 self.connections.hooked_client(slot).rulings = rulings;
                 return Err(Interrupt::Blocked(PauseReason::Extension));
             };
             rulings.push(ruling);
         }
+        for (second, (first, (text, _))) in (written.len()..).zip(shared()) {
+            // Leaves `Pass` behind, so that a retry of the packet changes nothing.
+            let real = std::mem::replace(&mut rulings[second], Ruling::Pass);
+            merge(text, &mut rulings[first], real);
+        }
         Ok(rulings)
+    }
+}
+
+/// The text of a shared subscription, and the same request for its real filter.
+fn unshared(subject: Subject<'_>) -> Option<(&str, Subject<'_>)> {
+    match subject {
+        Subject::Subscribe(text, qos) => Some((text, Subject::Subscribe(after_group(text)?, qos))),
+        Subject::Unsubscribe(text) => Some((text, Subject::Unsubscribe(after_group(text)?))),
+        _ => None,
+    }
+}
+
+/// Applies the hook result for the real filter, unless a hook has refused or replaced `text` itself.
+fn merge(text: &str, written: &mut Ruling, real: Ruling) {
+    let qos_max = match &*written {
+        Ruling::Pass => QoS::ExactlyOnce,
+        Ruling::Filter(same, qos) if **same == *text => *qos,
+        _ => return,
+    };
+    match real {
+        Ruling::Filter(filter, qos) => {
+            let group = &text[..text.len() - after_group(text).map_or(0, str::len)];
+            let filter = after_group(&filter).unwrap_or(&filter);
+            *written = Ruling::Filter(format!("{group}{filter}").into(), qos.min(qos_max));
+        }
+        Ruling::Refused(_) => *written = real,
+        _ => {}
     }
 }
 

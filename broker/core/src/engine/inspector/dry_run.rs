@@ -103,8 +103,8 @@ impl Inspector<'_> {
         let admitted = ban.map_or(Ok(()), Err).and_then(|()| {
             self.check_packet(publish, by_quota)?;
             delay_seconds = self.resolve_topic(listener, publish, &mut topic)?;
-            if delay_seconds.is_some() {
-                return self.try_delay(&client, &Publish { topic: &topic, ..*publish });
+            if let Some(seconds) = delay_seconds {
+                return self.try_delay(&client, seconds, &Publish { topic: &topic, ..*publish });
             }
             let may =
                 Engine::may_publish(&client, &topic) || client.is_asked(Action::Publish, &topic);
@@ -175,6 +175,11 @@ impl Inspector<'_> {
         let is_replay = address.is_some_and(|it| {
             it.group.is_some() || it.start.is_some_and(|start| start != Start::New)
         });
+        if let Some(it) = address.filter(|_| action != Action::Unsubscribe)
+            && let Some(denial) = client.stream_denial(it.stream, it.group, is_replay)
+        {
+            return Ok((filter, denial));
+        }
         let lacks_replay = action == Action::Subscribe
             && is_replay
             && client.allows(action, &filter)
@@ -224,9 +229,15 @@ impl Inspector<'_> {
         Ok(Some(seconds))
     }
 
-    fn try_delay(&self, client: &Authorizer, publish: &Publish<'_>) -> Result<(), Obstacle> {
-        if !Engine::may_delay(client, publish) {
-            return Err(denial(client, publish));
+    fn try_delay(
+        &self,
+        client: &Authorizer,
+        seconds: u32,
+        publish: &Publish<'_>,
+    ) -> Result<(), Obstacle> {
+        if !Engine::may_delay(client, seconds, publish) {
+            let by_prefix = client.delay_denial(seconds, publish.topic);
+            return Err(by_prefix.map_or_else(|| denial(client, publish), Obstacle::Denied));
         }
         let bytes = Message::new(publish, Millis::NEVER)?.bytes() as u64;
         let store = self.0.durable.session_store().filter(|_| publish.qos != QoS::AtMostOnce);
@@ -244,7 +255,9 @@ impl Inspector<'_> {
 fn explain_publish(client: &Authorizer, topic: &str, delay_seconds: Option<u32>) -> Explanation {
     match delay_seconds.is_some() && topic.starts_with(CONTROL_PREFIX) {
         true => Explanation { is_allowed: false, because: Because::ReservedTopic },
-        false => client.explain(Action::Publish, topic),
+        false => delay_seconds
+            .and_then(|seconds| client.delay_denial(seconds, topic))
+            .unwrap_or_else(|| client.explain(Action::Publish, topic)),
     }
 }
 

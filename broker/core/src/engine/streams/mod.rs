@@ -147,8 +147,10 @@ impl Engine {
         let (batch, batch_bytes, work, id_text) = Default::default();
         let mut turn =
             Turn { now, store, key, connection, is_queued, batch, batch_bytes, work, id_text };
-        let Selection { group, filter, .. } = &reader.state.selection;
+        let Selection { stream, group, filter, .. } = &reader.state.selection;
+        let denial = session.authorizer.stream_denial(stream, group.as_deref(), group.is_some());
         let next = match group {
+            _ if denial.is_some() => Next::Denied(Action::Subscribe),
             _ if !session.authorizer.allows_subscription(filter, reader.state.options.qos) => {
                 Next::Denied(Action::Subscribe)
             }

@@ -52,6 +52,7 @@ impl Engine {
         let state = &mut reader.state;
         let may_replay = self.sessions.get(turn.key.slot).is_some_and(|session| {
             session.authorizer.allows(Action::Replay, &state.selection.filter)
+                && session.authorizer.stream_denial(&state.selection.stream, None, true).is_none()
         });
         while turn.work < TURN_WORK {
             turn.work += 1;

@@ -105,6 +105,13 @@ impl Engine {
             )
         })?;
         let (name, is_member) = (address.stream, address.group.is_some());
+        let is_replay = is_member || start != Start::New;
+        let client = self.sessions.get(slot).map(|session| &session.authorizer);
+        if client.is_some_and(|it| it.stream_denial(name, address.group, is_replay).is_some()) {
+            self.counters.subscriptions_denied += 1;
+            self.deliveries().tell_denied(slot, Action::Subscribe, text);
+            return Err((ReasonCode::NotAuthorized, "an ACL denies this stream or group".into()));
+        }
         let streams = self.durable.store().map(|store| store.streams());
         let Some((streams, stats)) = streams.and_then(|it| Some((it, it.stats(name)?))) else {
             let why = format!("there is no stream {name:?}: declare it, or correct the name");
@@ -132,7 +139,7 @@ impl Engine {
             return Ok(Plan { state, goes_on: true, has_begun: true });
         }
         let rights = self.sessions.get(slot).map(|session| &session.authorizer);
-        if (is_member || start != Start::New)
+        if is_replay
             && !rights.is_some_and(|rights| rights.allows(Action::Replay, &selection.filter))
         {
             self.counters.subscriptions_denied += 1;

@@ -204,3 +204,19 @@ fn neither_a_delay_nor_a_will_gets_around_the_source() {
     rig.lose(ann);
     assert_eq!(rig.received(reader), NOTHING);
 }
+
+#[test]
+fn a_shared_subscription_needs_permission_as_written_and_for_its_real_filter() {
+    for (refused, code) in [("a", "0x87"), ("$share/g/a", "0x87"), ("b", "0x01")] {
+        let mut rig = Rig::new();
+        let ann = enter(&mut rig, connect("ann"));
+        rig.send(ann, &subscribe(1, "$share/g/a", AtLeastOnce));
+        let request = rig.effects.drain(..).find(|it| matches!(it, Effect::Ask { .. }));
+        let Some(Effect::Ask { topics, .. }) = request else { panic!("no request") };
+        let until = rig.now;
+        let decide = |topic: Box<str>| TopicAnswer { is_allowed: &*topic != refused, topic, until };
+        rig.engine.answered(until, ann, Filter, topics.into_iter().map(decide).collect());
+        rig.settle();
+        assert!(rig.received(ann)[1].contains(code), "{refused}");
+    }
+}

@@ -127,3 +127,16 @@ async fn users_are_found_wherever_a_cluster_has_them() {
     expect(&driver, "a", "Unavailable…").await;
     all_log_in().await;
 }
+
+#[tokio::test]
+async fn the_acl_hash_of_emqx_is_an_allow_list() {
+    let Some(redis) = Redis::start() else { return };
+    redis.commands(&format!("HSET mqtt_user:pump password_hash {}", hash("pw")));
+    let driver = driver!(redis, redis.source());
+    assert_eq!(identity(&driver, "pump", None).await.acl, []);
+    redis.commands(r#"HSET mqtt_acl:pump a publish b 2 c '{"action":"publish"}'"#);
+    let expected = broker_policy::login_acl::parse(&serde_json::json!({"pub": ["a", "b", "c"]}));
+    assert_eq!(identity(&driver, "pump", None).await.acl, expected.unwrap());
+    redis.commands("HSET mqtt_acl:pump d never");
+    expect(&driver, "pump", "Unusable…mqtt_acl").await;
+}

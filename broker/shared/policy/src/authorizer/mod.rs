@@ -8,6 +8,7 @@ mod cache;
 mod decision_cache;
 mod explanation;
 mod grants;
+mod prefixes;
 mod rule_set;
 mod shared;
 mod trie;
@@ -24,6 +25,7 @@ use mqtt_protocol::types::QoS;
 pub use decision_cache::DecisionCache;
 pub use explanation::{Because, Explanation};
 pub use grants::Grants;
+pub use shared::after_group;
 
 pub(crate) use cache::{RuleSetCache, RuleSource};
 use rule_set::{RuleSet, Verdict};
@@ -105,8 +107,11 @@ impl Authorizer {
     }
 
     /// Decides as brokers below feature level 9 do, so that all apply the log alike. They skip a Deny
-    /// with `%u` for an identity provider's username with `/`.
+    /// with `%u` for an identity provider's username with `/`, and read a mistaken placeholder as text.
     pub fn act_as_below_level_9(&mut self) {
+        if let Some(rules) = self.rules.uncorrected.clone() {
+            self.rules = rules;
+        }
         if self.identity.username_only_denies {
             self.identity.username = None;
         }
@@ -160,6 +165,36 @@ impl Authorizer {
     pub fn allows_subscription(&self, filter: &str, qos: QoS) -> bool {
         self.allows(Action::Subscribe, filter)
             && self.allows_flags(Action::Subscribe, filter, qos, false)
+    }
+
+    /// The Deny on `$delayed/…` that forbids this delay, even if the client may publish to `topic`.
+    pub fn delay_denial(&self, seconds: u32, topic: &str) -> Option<Explanation> {
+        self.rules.prefix_denial(
+            Action::Publish,
+            format_args!("$delayed/{seconds}/{topic}"),
+            &self.identity,
+        )
+    }
+
+    /// The Deny on `$stream/…` or `$share/…` that forbids reading a stream with any topic filter.
+    pub fn stream_denial(
+        &self,
+        stream: &str,
+        group: Option<&str>,
+        is_replay: bool,
+    ) -> Option<Explanation> {
+        let (rules, client) = (&self.rules, &self.identity);
+        let actions = [Action::Subscribe, Action::Receive].into_iter();
+        actions.chain(is_replay.then_some(Action::Replay)).find_map(|action| {
+            let denial = rules.prefix_denial(action, format_args!("$stream/{stream}"), client);
+            denial.or_else(|| {
+                rules.prefix_denial(
+                    action,
+                    format_args!("$share/{}/$stream/{stream}", group?),
+                    client,
+                )
+            })
+        })
     }
 
     /// The login's ACL can deny anything, but it allows only in place of default access.

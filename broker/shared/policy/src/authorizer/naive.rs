@@ -118,16 +118,23 @@ impl Naive<'_> {
             acls.sort_by_key(|acl| -acl.priority);
             acls
         };
-        let exact = literal.and_then(|kind| of_type(kind).into_iter().find(|a| a.topic == topic));
         let is_filter = literal.is_some() || action == Action::Replay;
+        let is_meant = |acl: &Acl| {
+            crate::placeholder::corrected_denial(acl, role.substitution)
+                .is_some_and(|it| self.hits(Substitution::Anywhere, &it.topic, topic, is_filter))
+        };
+        let exact = literal
+            .and_then(|kind| of_type(kind).into_iter().find(|a| a.topic == topic || is_meant(a)));
         let hit = exact.or_else(|| {
-            of_type(pattern).into_iter().find(|acl| self.hits(role, &acl.topic, topic, is_filter))
+            of_type(pattern).into_iter().find(|acl| {
+                self.hits(role.substitution, &acl.topic, topic, is_filter) || is_meant(acl)
+            })
         })?;
         let because = Because::Acl { role: role.name.clone(), acl: hit.clone() };
         Some(Explanation { is_allowed: hit.allow, because })
     }
 
-    fn hits(&self, role: &Role, acl: &str, topic: &str, is_filter: bool) -> bool {
+    fn hits(&self, names: Substitution, acl: &str, topic: &str, is_filter: bool) -> bool {
         if acl.starts_with('$') != topic.starts_with('$') {
             return false;
         }
@@ -135,7 +142,7 @@ impl Naive<'_> {
         for level in acl.split('/') {
             let mut level = level.to_owned();
             for (name, own) in [("%u", self.username.unwrap_or_default()), ("%c", self.client_id)] {
-                let is_name = match role.substitution {
+                let is_name = match names {
                     Substitution::Nowhere => false,
                     Substitution::WholeLevels => level == name,
                     Substitution::Anywhere => level.contains(name),

@@ -292,3 +292,44 @@ fn an_explanation_reads_as_a_sentence() {
     assert_eq!(explain(None, "b").because, Because::AnonymousRefused);
     assert_eq!(explain(Some("x"), "b").because, Because::UnknownUser);
 }
+
+#[test]
+fn a_stored_deny_with_a_mistaken_placeholder_is_enforced_but_not_by_a_log_below_level_9() {
+    for (denial, topic) in
+        [("f/${username}", "f/a"), ("f/%C", "f/x"), ("dev-%c/caf%c3", "dev-c/caf%c3")]
+    {
+        let acls = [(denial, false), ("#", true)]
+            .map(|(topic, allow)| acl_of(AclType::PublishClientSend, topic, allow));
+        let mut client = policy_with(acls.into(), &["a"]).authorizer(Some("a"), "c");
+        assert!(!client.allows(Action::Publish, topic), "{denial}");
+        assert!(client.allows(Action::Publish, "dev-d/caf%c3"), "{denial}");
+        client.act_as_below_level_9();
+        assert!(client.allows(Action::Publish, topic), "{denial}");
+    }
+}
+
+#[test]
+fn a_deny_on_a_prefix_closes_only_the_streams_and_groups_that_it_matches() {
+    use AclType::{PublishClientReceive, Replay, SubscribePattern};
+    // A live reader, a replay, and a member of the group `g`.
+    for (acl_type, topic, expected) in [
+        (SubscribePattern, "$stream/#", [true; 3]),
+        (PublishClientReceive, "$stream/s/@first/a", [true; 3]),
+        (Replay, "$stream/+/#", [false, true, true]),
+        (SubscribePattern, "$share/g/#", [false, false, true]),
+        (SubscribePattern, "$share/+/$stream/s", [false, false, true]),
+        (SubscribePattern, "$share/h/#", [false; 3]),
+        (SubscribePattern, "$stream/t/#", [false; 3]),
+        (SubscribePattern, "#", [false; 3]),
+    ] {
+        let acls = vec![acl_of(acl_type, "$stream/open/#", true), acl_of(acl_type, topic, false)];
+        let client = policy_with(acls, &["a"]).authorizer(Some("a"), "c");
+        let is_denied = |(group, is_replay)| client.stream_denial("s", group, is_replay).is_some();
+        assert_eq!(
+            [(None, false), (None, true), (Some("g"), true)].map(is_denied),
+            expected,
+            "{topic}"
+        );
+        assert_eq!(client.stream_denial("open", None, true), None);
+    }
+}

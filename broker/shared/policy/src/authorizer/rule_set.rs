@@ -6,10 +6,11 @@ use std::sync::Arc;
 use super::cache::RuleSource;
 use super::explanation::{Because, Explanation};
 use super::trie::{Search, Trie, UNRANKED};
-use super::{Action, Identity, shared};
+use super::{Action, Identity, prefixes, shared};
 use crate::digest::Digest;
 use crate::outside::{EVERYTHING_ROLE, SOURCE_ROLE};
-use crate::record::{Acl, AclType, DefaultAccess, Record, Role};
+use crate::placeholder::corrected_denial;
+use crate::record::{Acl, AclType, DefaultAccess, Record, Role, Substitution};
 use crate::record_set::Entry;
 use mqtt_protocol::topic::{has_wildcard, matches};
 
@@ -33,6 +34,10 @@ pub(crate) struct RuleSet {
     replay: Trie,
     /// The group ACLs that [reach `$` filters](shared::reaches_dollar_filters), by action.
     dollar_groups: HashMap<Action, Trie>,
+    /// The [prefix ACLs](prefixes), by action.
+    prefixes: HashMap<Action, Trie>,
+    /// The same rules with mistaken placeholders read as text, if there are any.
+    pub(super) uncorrected: Option<Arc<Self>>,
     subscribe_literals: HashMap<Box<str>, u32>,
     unsubscribe_literals: HashMap<Box<str>, u32>,
     /// Rank at which the first role that allows no wildcard subscription is asked.
@@ -109,6 +114,21 @@ impl RuleSet {
             RuleSource::UnknownUser => (Basis::UnknownUser, Vec::new()),
             RuleSource::AnonymousRefused => (Basis::AnonymousRefused, Vec::new()),
         };
+        let mut compiled = Self::as_written(key, basis, roles, default_access);
+        if compiled.correct_denials() {
+            let uncorrected = Self::as_written(key, basis, compiled.roles.clone(), default_access);
+            compiled.uncorrected = Some(Arc::new(uncorrected));
+            compiled.names_matter = Action::ALL.map(|action| compiled.trie(action).has_names());
+        }
+        compiled
+    }
+
+    fn as_written(
+        key: Digest,
+        basis: Basis,
+        roles: Vec<Arc<Entry>>,
+        default_access: DefaultAccess,
+    ) -> Self {
         let mut compiled = Self {
             key,
             basis,
@@ -121,6 +141,8 @@ impl RuleSet {
             unsubscribe: Trie::default(),
             replay: Trie::default(),
             dollar_groups: HashMap::new(),
+            prefixes: HashMap::new(),
+            uncorrected: None,
             subscribe_literals: HashMap::new(),
             unsubscribe_literals: HashMap::new(),
             wildcard_denial: UNRANKED,
@@ -171,32 +193,7 @@ impl RuleSet {
             let rank = self.push(Rule { role: index, acl: Some(position), allow: acl.allow });
             self.extends_to_shared |=
                 role.is_from_operator() && acl.allow && acl.acl_type.is_subscription();
-            let pattern_of = match acl.acl_type {
-                AclType::SubscribePattern => Some(Action::Subscribe),
-                AclType::UnsubscribePattern => Some(Action::Unsubscribe),
-                _ => None,
-            };
-            if let Some(action) = pattern_of.filter(|_| shared::reaches_dollar_filters(acl)) {
-                self.dollar_groups.entry(action).or_default().insert(&acl.topic, rank, names);
-            }
-            match acl.acl_type {
-                AclType::PublishClientSend => self.publish.insert(&acl.topic, rank, names),
-                AclType::PublishClientReceive => self.receive.insert(&acl.topic, rank, names),
-                AclType::SubscribePattern => {
-                    self.subscribe.insert(&acl.topic, rank, names);
-                    if role.plus_covers_hash {
-                        self.subscribe.insert_hash_for_plus(&acl.topic, rank, names);
-                    }
-                }
-                AclType::UnsubscribePattern => self.unsubscribe.insert(&acl.topic, rank, names),
-                AclType::Replay => self.replay.insert(&acl.topic, rank, names),
-                AclType::SubscribeLiteral => {
-                    self.subscribe_literals.entry(acl.topic.as_str().into()).or_insert(rank);
-                }
-                AclType::UnsubscribeLiteral => {
-                    self.unsubscribe_literals.entry(acl.topic.as_str().into()).or_insert(rank);
-                }
-            }
+            self.insert(role, acl, rank, names);
         }
         let next = u32::try_from(self.rules.len()).unwrap_or(UNRANKED);
         for (from, action) in self.allowed_from.iter_mut().zip(Action::ALL) {
@@ -204,6 +201,68 @@ impl RuleSet {
                 *from = next.min(*from);
             }
         }
+    }
+
+    /// Also enforces each Deny with a mistaken placeholder as it was meant. Returns whether there is one.
+    fn correct_denials(&mut self) -> bool {
+        let mut has_mistake = false;
+        for rank in (0..UNRANKED).take(self.rules.len()) {
+            let corrected =
+                self.acl(rank).and_then(|(role, acl)| corrected_denial(acl, role.substitution));
+            let Some(acl) = corrected else { continue };
+            let entry = Arc::clone(&self.roles[self.rules[rank as usize].role]);
+            if let Record::Role(role) = &*entry.record {
+                self.insert(role, &acl, rank, Substitution::Anywhere);
+                has_mistake = true;
+            }
+        }
+        has_mistake
+    }
+
+    fn insert(&mut self, role: &Role, acl: &Acl, rank: u32, names: Substitution) {
+        let topic = acl.topic.as_str();
+        if let Some((action, scope)) = prefixes::scope(role, acl) {
+            self.prefixes.entry(action).or_default().insert(&scope, rank, names);
+        }
+        let pattern_of = match acl.acl_type {
+            AclType::SubscribePattern => Some(Action::Subscribe),
+            AclType::UnsubscribePattern => Some(Action::Unsubscribe),
+            _ => None,
+        };
+        if let Some(action) = pattern_of.filter(|_| shared::reaches_dollar_filters(acl)) {
+            self.dollar_groups.entry(action).or_default().insert(topic, rank, names);
+        }
+        match acl.acl_type {
+            AclType::PublishClientSend => self.publish.insert(topic, rank, names),
+            AclType::PublishClientReceive => self.receive.insert(topic, rank, names),
+            AclType::SubscribePattern => {
+                self.subscribe.insert(topic, rank, names);
+                if role.plus_covers_hash {
+                    self.subscribe.insert_hash_for_plus(topic, rank, names);
+                }
+            }
+            AclType::UnsubscribePattern => self.unsubscribe.insert(topic, rank, names),
+            AclType::Replay => self.replay.insert(topic, rank, names),
+            AclType::SubscribeLiteral => {
+                self.subscribe_literals.entry(topic.into()).or_insert(rank);
+            }
+            AclType::UnsubscribeLiteral => {
+                self.unsubscribe_literals.entry(topic.into()).or_insert(rank);
+            }
+        }
+    }
+
+    /// The first [prefix ACL](prefixes) that matches, if it is a Deny.
+    pub(super) fn prefix_denial(
+        &self,
+        action: Action,
+        text: std::fmt::Arguments<'_>,
+        identity: &Identity,
+    ) -> Option<Explanation> {
+        let patterns = self.prefixes.get(&action)?;
+        let rank = patterns.search(Search::TopicName, &text.to_string(), identity, UNRANKED);
+        let allow = self.rules.get(rank as usize)?.allow;
+        (!allow).then(|| self.explain(action, Verdict::Rule { rank, allow }))
     }
 
     fn push(&mut self, rule: Rule) -> u32 {

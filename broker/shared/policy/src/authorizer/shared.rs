@@ -19,7 +19,8 @@ pub(super) fn real_filter(action: Action, topic: &str) -> &str {
     }
 }
 
-fn after_group(topic: &str) -> Option<&str> {
+/// The topic filter behind `$share/GROUP/`; `None` without that prefix.
+pub fn after_group(topic: &str) -> Option<&str> {
     Some(topic.strip_prefix("$share/")?.split_once('/')?.1)
 }
 

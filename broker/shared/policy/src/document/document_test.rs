@@ -167,3 +167,23 @@ fn the_notation_of_a_number_makes_no_difference() {
         assert_eq!(read(number), read("101"), "{number}");
     }
 }
+
+#[test]
+fn a_malformed_or_repeated_deny_is_reported_and_still_denies() {
+    let imported = import(
+        r#"{"defaultACLAccess": {"publishClientSend": true}, "roles": [
+        {"rolename": "r", "acls": [{"comment": "no ACL"}, {"acltype": "publish", "topic": "a"},
+            {"acltype": "publishClientSend", "topic": "b/c#"}, {"topic": "$d#"},
+            {"acltype": "publishClientSend", "topic": "e", "allow": true},
+            {"acltype": "publishClientSend", "topic": "e", "priority": 1}]},
+        {"rolename": "r", "acls": [{"acltype": "publishClientSend", "topic": "f"}]},
+        {"rolename": "s", "acls": {"acltype": "publishClientSend", "topic": "g"}}],
+        "clients": [{"username": "u", "roles": [{"rolename": "r"}, {"rolename": "s"}]}]}"#,
+    )
+    .unwrap();
+    assert_eq!(imported.skipped.len(), 7);
+    let user = Policy::from_records(imported.records).unwrap().authorizer(Some("u"), "c");
+    for topic in ["a", "b/cd", "$d/x", "e", "f", "g", "open"] {
+        assert_eq!(user.allows(crate::Action::Publish, topic), topic == "open", "{topic}");
+    }
+}

@@ -8,6 +8,7 @@ use serde_json::{Map, Value};
 
 use super::DocumentForm;
 use super::fields::{allows, field, flag, objects, priority, text, texts, truncate_numbers};
+use super::salvage::keep_denial;
 use crate::password::PasswordHash;
 use crate::placeholder::Mistake;
 use crate::record::{
@@ -38,7 +39,7 @@ pub struct Imported {
     pub skipped: Vec<SkippedEntry>,
     /// ACLs that were kept, but have a [mistaken placeholder](Mistake).
     pub mistaken: Vec<SkippedEntry>,
-    /// The paths of all ACLs that deny, and of their roles. Leaving one out may grant access.
+    /// The paths of all ACLs that deny, and of their roles. A skipped ACL among them still denies.
     pub denials: BTreeSet<String>,
     /// The form that its passwords have.
     pub form: DocumentForm,
@@ -127,7 +128,8 @@ impl Reader {
         for (index, entry) in objects(document, "roles") {
             let Some(name) = self.name(entry, "roles", "rolename", index) else { continue };
             let path = format!("roles/{index}");
-            if self.roles.contains_key(&name) {
+            if let Some(first) = self.roles.get_mut(&name) {
+                objects(entry, "acls").for_each(|(_, acl)| keep_denial(&mut first.acls, acl));
                 self.skip(&path, format!("role {name:?}"), "there is another one with this name");
                 continue;
             }
@@ -146,16 +148,21 @@ impl Reader {
     fn read_acls(&mut self, path: &str, role: &str, entry: &Map<String, Value>) -> Vec<Acl> {
         let mut acls: Vec<Acl> = Vec::new();
         let mut seen = BTreeSet::new();
+        if let Some(only) = field(entry, "acls").and_then(Value::as_object) {
+            keep_denial(&mut acls, only);
+        }
         for (index, entry) in objects(entry, "acls") {
             let path = format!("{path}/acls/{index}");
             let what = format!("role {role:?}, acls[{index}]");
             let Some(acl_type) = text(entry, "acltype").and_then(AclType::parse) else {
                 self.skip(&path, what, "its acltype is missing or unknown");
+                keep_denial(&mut acls, entry);
                 continue;
             };
             let topic = text(entry, "topic").unwrap_or_default().to_owned();
             if let Err(error) = mqtt_protocol::topic::validate_filter(&topic) {
                 self.skip(&path, what, error);
+                keep_denial(&mut acls, entry);
             } else if seen.insert((acl_type, topic.clone())) {
                 let priority = priority(entry, 0);
                 let allow = allows(entry);
@@ -170,6 +177,7 @@ impl Reader {
                 acls.push(acl);
             } else {
                 self.skip(&path, what, "the role has another one with this acltype and topic");
+                keep_denial(&mut acls, entry);
             }
         }
         acls

@@ -9,6 +9,7 @@ mod export;
 pub mod fields;
 mod import;
 mod place;
+mod salvage;
 
 #[cfg(test)]
 mod document_test;

@@ -122,6 +122,22 @@ impl LoginRule {
         Some(Self { on: Topics::Filter(levels.join("/")), ..*self })
     }
 
+    /// As in EMQX, a rule is relative to the mount point. An allow rule that begins with the mount
+    /// point is absolute instead, and a deny rule applies both ways.
+    fn mounted(self, mount_point: Option<&str>) -> [Option<Self>; 2] {
+        let mount = mount_point.filter(|mount| !self.allow || !self.topic().starts_with(mount));
+        let on = match (&self.on, mount) {
+            (Topics::All, _) | (_, None) => return [Some(self), None],
+            // A wildcard replaces the incomplete last level of a mount point such as `site-`.
+            (Topics::Filter(filter), Some(mount)) if filter.starts_with(['+', '#']) => {
+                Topics::Filter(format!("{}{filter}", mount.trim_end_matches(|c| c != '/')))
+            }
+            (Topics::Filter(filter), Some(mount)) => Topics::Filter(format!("{mount}{filter}")),
+            (Topics::Eq(text), Some(mount)) => Topics::Eq(format!("{mount}{text}")),
+        };
+        [Some(Self { on, ..self }), (!self.allow).then_some(self)]
+    }
+
     fn as_acl(&self, action: Action) -> Acl {
         let acl_type = match (action, &self.on) {
             (Action::Publish, _) => AclType::PublishClientSend,
@@ -162,9 +178,12 @@ impl LoginAcl {
         let user = &OutsideUser::with_acl(stored_name)?;
         let username = crate::realm::name_of(Some(stored_name)).unwrap_or_default();
         let mut flags = user.acl.iter().flat_map(|rule| [rule.publish, rule.subscribe]);
+        // Mounted first, so that a client can't make a rule absolute by its choice of client ID.
+        let rules =
+            user.acl.iter().flat_map(|rule| rule.clone().mounted(user.mount_point.as_deref()));
         Some(Self {
             role: role_name(user),
-            rules: user.acl.iter().filter_map(|rule| rule.bound(username, client_id)).collect(),
+            rules: rules.filter_map(|rule| rule?.bound(username, client_id)).collect(),
             reads_flags: flags.any(|flags| !matches!(flags, 0 | ANY_FLAGS)),
         })
     }

@@ -177,3 +177,14 @@ fn the_stored_form_of_a_rule_stays_readable() {
     let stored = OutsideUser::of(&format!("\0\0ann\0web\0{json}"));
     assert_eq!(stored, Some(user(&json!({"pub": ["a", "eq b"]}))));
 }
+
+#[test]
+fn rules_apply_with_or_without_the_mount_point() {
+    for (mount, written) in [("open/", ""), ("open/", "open/"), ("open/t-", "")] {
+        let acl = [("allow", "a/${username}"), ("deny", "a/#"), ("deny", "+/b")]
+            .map(|(permission, topic)| rule(permission, "all", &format!("{written}{topic}")));
+        let name = crate::outside::mounted(&user(&json!(acl)).stored_name("ann"), Some(mount));
+        let ann = policy().authorizer(name.as_deref(), "c");
+        check(&ann, Publish, &format!("{mount}a/ann {mount}c"), &format!("{mount}a/x {mount}c/b"));
+    }
+}

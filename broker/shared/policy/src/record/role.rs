@@ -190,6 +190,15 @@ impl AclType {
         self.is_literal() || matches!(self, Self::SubscribePattern | Self::UnsubscribePattern)
     }
 
+    /// The type for the same action whose topic is a filter.
+    pub(crate) const fn as_pattern(self) -> Self {
+        match self {
+            Self::SubscribeLiteral => Self::SubscribePattern,
+            Self::UnsubscribeLiteral => Self::UnsubscribePattern,
+            other => other,
+        }
+    }
+
     /// Whether the topic is compared as a text, without wildcards and substitution.
     pub const fn is_literal(self) -> bool {
         matches!(self, Self::SubscribeLiteral | Self::UnsubscribeLiteral)

@@ -28,8 +28,10 @@ fn each_message_of_the_past_needs_both_rights_and_a_live_one_needs_no_replay() {
 #[test]
 fn a_right_that_is_taken_away_stops_a_running_replay() {
     let no_subscribe = [(AclType::SubscribePattern, "#", false), (AclType::Replay, "#", true)];
+    let [no_stream, no_past] = [AclType::SubscribePattern, AclType::Replay]
+        .map(|kind| [(kind, "$stream/#", false), (AclType::Replay, "#", true)]);
     for session in [connect("r"), returning("r")] {
-        for rules in [&[][..], &no_subscribe] {
+        for rules in [&[][..], &no_subscribe, &no_stream, &no_past] {
             for filter in [FIRST, "$share/g/$stream/s/@first/#"] {
                 let mut rig = broker();
                 rig.append("t/a", 0..300);
@@ -125,5 +127,16 @@ fn hooks_see_the_inner_filter_and_the_real_topic_and_withhold_from_one_member_on
             rig.received(strong)[2..],
             [r#"PUBLISH $stream/s/@first,wrap/out/secret q1 #1 "1""#]
         );
+    }
+}
+
+#[test]
+fn a_deny_on_the_stream_prefix_refuses_the_subscription() {
+    let mut rig = broker();
+    rig.grant_replay(&[(AclType::SubscribePattern, "$stream/s/#", false)]);
+    let reader = rig.client("r");
+    for filter in [FIRST, GROUP, "$stream/s"] {
+        rig.send(reader, &subscribe(1, filter, AtLeastOnce));
+        assert!(rig.received(reader)[0].starts_with("SUBACK #1 0x87"), "{filter}");
     }
 }

@@ -1,0 +1,38 @@
+//! Prefix ACLs: those on `$delayed/…`, on `$stream/…` and on whole consumer groups. Pure.
+//!
+//! Only an ACL for the real topic grants access, but a Deny on the prefix withdraws it.
+
+use super::Action;
+use crate::record::{Acl, AclType, Role};
+
+/// The action of a prefix ACL, and its filter for `$delayed/SECONDS/TOPIC` or
+/// `[$share/GROUP/]$stream/NAME`.
+///
+/// A Deny for part of a stream closes all of it, because another start or a wider filter would
+/// evade it. An Allow is an exception to a Deny only if it covers the whole stream.
+pub(super) fn scope(role: &Role, acl: &Acl) -> Option<(Action, String)> {
+    let topic = &acl.topic;
+    let action = match acl.acl_type {
+        AclType::PublishClientSend if topic.starts_with("$delayed/") => {
+            return Some((Action::Publish, topic.clone()));
+        }
+        _ if !topic.starts_with("$s") => return None,
+        AclType::SubscribeLiteral | AclType::SubscribePattern => Action::Subscribe,
+        AclType::PublishClientReceive => Action::Receive,
+        AclType::Replay => Action::Replay,
+        _ => return None,
+    };
+    // Dynamic security repeats an ACL for `#` as `$share/#`. That copy is not about groups.
+    let is_original =
+        |it: &Acl| it.topic == "#" && it.acl_type == acl.acl_type && it.allow == acl.allow;
+    let levels: Vec<_> = topic.split('/').collect();
+    let (scope, rest) = levels.split_at(match levels[..] {
+        ["$stream", _, ..] => 2,
+        ["$share", _, "$stream", _, ..] => 4,
+        _ if acl.acl_type != AclType::SubscribePattern => return None,
+        ["$share", "#"] if !role.acls.iter().any(is_original) => 2,
+        ["$share", _, "#"] => 3,
+        _ => return None,
+    });
+    (!acl.allow || matches!(rest, [] | ["#"])).then(|| (action, scope.join("/")))
+}
