@@ -10,7 +10,7 @@ use broker_admin_api::{
     ClientDetail, ClientList, ClientPage, ClientQuery, ClientRequest, DisconnectRequest,
     Disconnected, FoundClient, Gathered, SessionDeleted, path,
 };
-use broker_core::durable_sessions::{Operation, SHARDS};
+use broker_core::state::{Operation, SHARDS};
 use broker_process::blocking::spawn_blocking;
 use broker_records::audit::{Note, cut};
 use broker_records::{Actor, Via};

@@ -7,8 +7,8 @@ use broker_admin_api::WayOutcome;
 use broker_policy::{Action, Authorizer, Explanation};
 
 use crate::codec::packet::SubscriptionOptions;
-use crate::durable_sessions::SessionLimits;
 use crate::router::Message;
+use crate::state::SessionLimits;
 use crate::survey::{Holder, covers_topic, work_of};
 use crate::topic::is_shared;
 use crate::types::QoS;

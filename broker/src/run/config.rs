@@ -6,10 +6,10 @@ use std::sync::Arc;
 use broker_config::{Config, Discovery as ConfiguredDiscovery, Durability, EntryError, ParseError};
 use broker_core::cluster_state::{FEATURE_LEVEL_MAX, RetainedLimits};
 use broker_core::codec::packet::{RetainHandling, SubscriptionOptions};
-use broker_core::durable_sessions::{DelayLimits, SessionLimits};
 use broker_core::engine::{
     AcknowledgeWhen, AutoSubscription, DelayedLimits, DurabilityRule, EngineConfig, ListenerRates,
 };
+use broker_core::state::{DelayLimits, SessionLimits};
 use broker_core::topic::{Rewrite, RewriteAction};
 use broker_core::types::QoS;
 use broker_mosquitto::{Fault, Faults};

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use broker_config::BUDGET_PERCENT;
 use broker_core::cluster_state::RetainedStore;
-use broker_core::durable_sessions::SessionStore;
 use broker_core::memory_budget::{MemoryBudget, MemoryUse, Pressure};
+use broker_core::state::SessionStore;
 use tokio::time::sleep;
 
 use broker_cluster::storage::SpillStats;

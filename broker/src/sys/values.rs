@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_core::durable_sessions::SessionTotals;
 use broker_core::engine::{Counters, SysValue};
+use broker_core::state::SessionTotals;
 
 use super::load::{Load, SPANS};
 use broker_services::totals::ClusterTotals;
@@ -221,7 +221,7 @@ impl Values {
 
 #[cfg(test)]
 mod tests {
-    use broker_core::durable_sessions::AwayTotals;
+    use broker_core::state::AwayTotals;
 
     use super::*;
     use broker_services::totals::NodeTotals;

@@ -49,9 +49,9 @@ use std::time::Duration;
 
 use broker_config::Listener;
 use broker_core::cluster_state::SharedSecret;
-use broker_core::durable_sessions::SessionStore;
 use broker_core::engine::{Engine, EngineConfig};
 use broker_core::retained::RetainedSource;
+use broker_core::state::SessionStore;
 use broker_policy::Policy;
 use tokio::runtime::{Builder, LocalOptions};
 use tokio::sync::mpsc;

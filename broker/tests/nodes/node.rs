@@ -12,7 +12,7 @@ use broker_cluster::storage::DataDirectory;
 use broker_cluster::threads::Clock;
 use broker_cluster::{Discovery, LinkTiming, Links, LinksConfig, NodeId, Speaks};
 use broker_core::cluster_state::RetainedLimits;
-use broker_core::durable_sessions::SessionLimits;
+use broker_core::state::SessionLimits;
 use broker_tls::PeerTls;
 use test_kit::soon;
 use test_kit::within;

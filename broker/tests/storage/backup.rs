@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use broker_admin_api::{BrokerState, ErrorBody, Reason, Restored, Role, path};
-use broker_core::durable_sessions::shard_of;
+use broker_core::state::shard_of;
 use broker_pipeline::RuleRecord;
 use broker_policy::{Policy, Record};
 use serde_json::{Value, json};

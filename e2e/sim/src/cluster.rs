@@ -65,7 +65,7 @@ impl Cluster {
             places: Arc::new(Mutex::new(places)),
             placement: Arc::new(Mutex::new(placement)),
             is_in_memory,
-            sessions_at_once: broker_core::durable_sessions::SESSIONS_AT_ONCE,
+            sessions_at_once: broker_core::state::SESSIONS_AT_ONCE,
             editing: Arc::default(),
             is_ending: Arc::default(),
             publishers: Arc::default(),

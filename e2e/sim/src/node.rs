@@ -10,7 +10,7 @@ use broker_cluster::meta::{
 use broker_cluster::threads::{Gate, GateHandle, HUB_QUEUE_MESSAGES_MAX, ToHub, WorkerHandle};
 use broker_config::Config;
 use broker_core::cluster_state::{FEATURE_LEVEL_MAX, RetainedLimits};
-use broker_core::durable_sessions::SessionLimits;
+use broker_core::state::SessionLimits;
 use broker_core::types::NodeId;
 use tokio::sync::mpsc;
 

@@ -9,8 +9,8 @@ use broker_admin_api::{
     MessageContent, Reason,
 };
 use broker_cluster::threads::WorkerHandle;
-use broker_core::durable_sessions::Operation;
 use broker_core::router::Message;
+use broker_core::state::Operation;
 use broker_core::survey::{DelayedKey, HeldMessage};
 use broker_core::topic::matches;
 use broker_core::types::Millis;

@@ -17,7 +17,7 @@ use broker_admin_api::AdminRole::{Operator, Viewer};
 use broker_admin_api::{Reason, path};
 use broker_cluster::threads::Clock;
 use broker_core::cluster_state::Feature;
-use broker_core::durable_sessions::{Operation, OperationOutcome};
+use broker_core::state::{Operation, OperationOutcome};
 use broker_records::Actor;
 use broker_records::audit::Note;
 

@@ -9,7 +9,7 @@ use broker_admin_api::{
     EntryDeleted, Gathered, Listing, Reason, SubscriberSummary, SubscriptionDetail,
     SubscriptionKey, SubscriptionQuery, SubscriptionSummary,
 };
-use broker_core::durable_sessions::Operation;
+use broker_core::state::Operation;
 use broker_core::survey::{HeldSubscription, Holder, SubscriptionVisitor, covers_topic};
 use broker_core::types::NodeId;
 use broker_policy::realm::name_of;

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use broker_core::durable_sessions::{OldestQueued, QueueAges};
+use broker_core::state::{OldestQueued, QueueAges};
 use broker_process::sync::lock;
 
 use super::Metrics;

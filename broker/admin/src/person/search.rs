@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_admin_api::{MessagePlace, PersonCursor, PersonRequest, PersonStep, Reason};
-use broker_core::durable_sessions::QueueSearch;
 use broker_core::person::{Found, STEP_WORK};
 use broker_core::retained::{RetainedMessage, RetainedSearch, RetainedSource as _};
-use broker_core::streams::STREAMS_SHARD;
+use broker_core::state::QueueSearch;
+use broker_core::state::streams::STREAMS_SHARD;
 use broker_core::types::Millis;
 use broker_process::blocking::spawn_blocking;
 

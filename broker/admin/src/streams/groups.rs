@@ -5,7 +5,7 @@ use axum::{Extension, Json};
 use broker_admin_api::{
     EntryDeleted, Reason, StreamGroupRequest, StreamGroupStatus, StreamRewindRequest,
 };
-use broker_core::durable_sessions::{Operation, ReadingOperation};
+use broker_core::state::{Operation, ReadingOperation};
 use broker_records::Actor;
 use broker_records::audit::cut;
 

@@ -6,7 +6,7 @@ use axum::extract::State;
 use axum::{Extension, Json};
 use broker_admin_api::{AdminRole, Payload, StreamMessage, StreamPage, StreamQuery};
 use broker_core::feed::Stamp;
-use broker_core::streams::Item;
+use broker_core::state::streams::Item;
 
 use super::scan::Scan;
 use crate::AdminContext;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use broker_admin_api::Reason;
 use broker_cluster::streams::Streams;
 use broker_config::stream_address::Start;
-use broker_core::streams::{Item, Read, StreamStats};
+use broker_core::state::streams::{Item, Read, StreamStats};
 use broker_core::topic::matches;
 use broker_core::types::Millis;
 use broker_process::blocking::spawn_blocking;

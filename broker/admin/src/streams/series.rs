@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use axum::extract::State;
 use axum::{Extension, Json};
 use broker_admin_api::{StreamPoint, StreamSeries, StreamSeriesQuery};
-use broker_core::streams::Item;
+use broker_core::state::streams::Item;
 use broker_records::Actor;
 use broker_sql::{Context, Query};
 use serde::Deserialize;

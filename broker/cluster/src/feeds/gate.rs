@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use broker_core::durable_sessions::{MessageForm, Operation, OperationOutcome, Unjudged};
 use broker_core::engine::Reach;
 use broker_core::feed::{Accepted, FeedError, Publication, Stamp};
-use broker_core::feeds::FeedOperation;
 use broker_core::gate::{Arrival, Decision, FAILURE_TOPIC, Purpose, Verdict};
 use broker_core::router::Message;
+use broker_core::state::feeds::FeedOperation;
+use broker_core::state::{MessageForm, Operation, OperationOutcome, Unjudged};
 use broker_core::types::Millis;
 use openraft::AsyncRuntime;
 

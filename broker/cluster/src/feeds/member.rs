@@ -5,10 +5,10 @@ use std::sync::{Arc, Mutex};
 use std::task::{Wake, Waker};
 use std::time::Duration;
 
-use broker_core::durable_sessions::OperationOutcome;
 use broker_core::engine::Reach;
 use broker_core::feed::{FeedError, FeedMember, Publication, Publishing, Queued};
-use broker_core::feeds::{FeedCursor, FeedOperation, Standing};
+use broker_core::state::OperationOutcome;
+use broker_core::state::feeds::{FeedCursor, FeedOperation, Standing};
 use broker_core::types::Millis;
 use openraft::AsyncRuntime;
 use tokio::runtime::Handle;

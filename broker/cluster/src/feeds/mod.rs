@@ -10,13 +10,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use broker_core::cluster_state::Feature;
-use broker_core::durable_sessions::{MessageForm, Operation, OperationOutcome, SessionStore};
 use broker_core::engine::Reach;
 use broker_core::feed::{
     Accepted, FeedError, FeedLag, FeedSpec, Publication, Publishing, Queued, Stamp,
 };
-use broker_core::feeds::FeedOperation;
 use broker_core::router::Message;
+use broker_core::state::feeds::FeedOperation;
+use broker_core::state::{MessageForm, Operation, OperationOutcome, SessionStore};
 use broker_core::stored::MessageLost;
 use futures::future::join_all;
 use tokio::runtime::Handle;

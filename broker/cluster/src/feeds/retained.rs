@@ -2,12 +2,12 @@
 
 use std::ops::ControlFlow;
 
-use broker_core::durable_sessions::MessageForm;
 use broker_core::engine::Reach;
 use broker_core::feed::{EVENTS_PREFIX, FeedError};
-use broker_core::feeds::FeedOperation;
 use broker_core::retained::{RetainedSearch, RetainedSource as _};
 use broker_core::router::Message;
+use broker_core::state::MessageForm;
+use broker_core::state::feeds::FeedOperation;
 use broker_core::topic::matches;
 
 use super::{BATCH_BYTES, Feeds};

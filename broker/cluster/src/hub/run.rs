@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use broker_config::{Durability, SharedSubscriptionStrategy};
 use broker_core::cluster_state::{Command, Outcome};
-use broker_core::durable_sessions::WillKeeping;
 use broker_core::engine::CommitOutcome;
 use broker_core::interest::SLICE_FILTERS_MAX;
+use broker_core::state::WillKeeping;
 use broker_core::types::Millis;
 use openraft::AsyncRuntime;
 use tokio::sync::oneshot::error::TryRecvError;

@@ -3,8 +3,8 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
-use broker_core::durable_sessions::{Drops, WillKeeping};
 use broker_core::engine::{Reach, SessionsOutcome};
+use broker_core::state::{Drops, WillKeeping};
 use bytes::Bytes;
 use openraft::AsyncRuntime;
 use tokio::sync::watch;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use broker_core::cluster_state::{RetainedLimits, SnapshotError as StateSnapshotError};
-use broker_core::durable_sessions::{SESSIONS_AT_ONCE, SessionLimits};
+use broker_core::state::{SESSIONS_AT_ONCE, SessionLimits};
 use openraft::{Config, SnapshotPolicy};
 
 use crate::storage::{DataDirectoryError, LogError, SegmentDamaged, SnapshotError};

@@ -14,7 +14,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use broker_core::durable_sessions::SessionStore;
+use broker_core::state::SessionStore;
 use broker_core::types::{Millis, NodeId};
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::ReadPolicy;

@@ -36,8 +36,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_core::cluster_state::{Command, RetainedLimits, RetainedStore, SharedSecret};
-use broker_core::durable_sessions::{SessionLimits, SessionStore};
 use broker_core::engine::Reach;
+use broker_core::state::{SessionLimits, SessionStore};
 use broker_core::types::{Millis, NodeId};
 use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver;

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use broker_core::cluster_state::{CommandBatch, Outcome, RetainedLimits};
-use broker_core::durable_sessions::OperationOutcome;
+use broker_core::state::OperationOutcome;
 use broker_core::stored::MessageStore;
 use broker_core::types::NodeId;
 use bytes::{BufMut, BytesMut};

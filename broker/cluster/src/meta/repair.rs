@@ -5,9 +5,9 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use broker_core::durable_sessions::SessionStore;
+use broker_core::state::SessionStore;
+use broker_core::state::streams::{AwaitRepair, Chunk, Health};
 use broker_core::stored::{MessageStore, is_damage};
-use broker_core::streams::{AwaitRepair, Chunk, Health};
 use broker_core::types::NodeId;
 use bytes::Bytes;
 use openraft::AsyncRuntime;

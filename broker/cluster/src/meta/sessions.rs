@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use broker_core::cluster_state::{Command, Outcome};
-use broker_core::durable_sessions::{
+use broker_core::state::{
     BatchOrigin, Drops, LiveMessage, OperationOutcome, Ready, SessionBatch, SessionLimits,
 };
 use broker_core::types::{ClientId, Millis, NodeId};

@@ -12,7 +12,7 @@ use broker_core::cluster_state::{
     ClusterState, Effect, FEATURE_LEVEL_FIRST, PreparedState, RetainedStore, SharedSecret,
     StateSnapshot,
 };
-use broker_core::durable_sessions::{Aftermath, Garbage, SessionStore};
+use broker_core::state::{Aftermath, Garbage, SessionStore};
 use broker_core::stored::FileRange;
 use broker_core::types::NodeId;
 use broker_policy::Policy;

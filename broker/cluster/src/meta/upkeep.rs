@@ -8,7 +8,7 @@ use std::time::Duration;
 use broker_core::cluster_state::{
     CLUSTER_SECRET_BYTES, ClusterSecret, Command, RetainedStore, SharedSecret,
 };
-use broker_core::durable_sessions::{Operation, SessionStore};
+use broker_core::state::{Operation, SessionStore};
 use broker_core::types::NodeId;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{AsyncRuntime, Instant, ServerState};

@@ -8,7 +8,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use broker_core::cluster_state::Feature;
-use broker_core::durable_sessions::{LiveAudience, LiveMessage, Operation, WillOperation};
+use broker_core::state::{LiveAudience, LiveMessage, Operation, WillOperation};
 use broker_core::types::{Claim, ClientId, NodeId};
 use futures::future::{join, join_all};
 use openraft::async_runtime::WatchReceiver;

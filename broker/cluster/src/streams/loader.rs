@@ -5,8 +5,8 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_core::durable_sessions::SessionStore;
-use broker_core::streams::Body;
+use broker_core::state::SessionStore;
+use broker_core::state::streams::Body;
 use openraft::{AsyncRuntime, Instant};
 
 use crate::Environment;

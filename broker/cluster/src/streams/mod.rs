@@ -7,9 +7,9 @@ use std::future::poll_fn;
 use std::sync::Arc;
 
 use broker_core::cluster_state::Feature;
-use broker_core::durable_sessions::{Operation, OperationOutcome, SessionStore};
 use broker_core::feed::FeedError;
-use broker_core::streams::{Read, StreamOperation, StreamSpec, StreamStore};
+use broker_core::state::streams::{Read, StreamOperation, StreamSpec, StreamStore};
+use broker_core::state::{Operation, OperationOutcome, SessionStore};
 
 use crate::meta::{MetaGroup, ProposeError, SessionsProposed};
 use crate::{Environment, Process, WallClock};

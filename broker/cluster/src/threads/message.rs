@@ -20,7 +20,6 @@ use std::task::{Context, Poll};
 use std::time::Instant;
 
 use broker_config::Listener;
-use broker_core::durable_sessions::{Drops, LiveMessage};
 use broker_core::engine::{ClaimOutcome, CommitOutcome, Reach, SessionsOutcome, SysValue};
 use broker_core::interest::{
     Destination, FilterTable, InterestChange, InterestSeq, RemoteInterest,
@@ -28,6 +27,7 @@ use broker_core::interest::{
 use broker_core::memory_budget::Pressure;
 use broker_core::retained::RetainedChange;
 use broker_core::session::{RestMessage, SessionState};
+use broker_core::state::{Drops, LiveMessage};
 use broker_core::types::{Claim, ClientId, ConnectionId, ProposalId};
 use broker_policy::Policy;
 use bytes::Bytes;
@@ -161,7 +161,7 @@ pub enum ToHub {
         worker: WorkerId,
         /// Names them in the answer.
         proposal: ProposalId,
-        /// In the encoding of `broker_core::durable_sessions`.
+        /// In the encoding of `broker_core::state`.
         operations: Bytes,
         /// How far they must have come before the answer.
         reach: Reach,

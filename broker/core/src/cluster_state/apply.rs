@@ -11,10 +11,10 @@ use super::feature_level::{FEATURE_LEVEL_FIRST, Feature};
 use super::records::{EditId, RecordsState};
 use super::retained_store::{RetainedStore, RetainedWriter};
 use super::secret::SharedSecret;
-use crate::durable_sessions::{
+use crate::router::Message;
+use crate::state::{
     self, ApplyContext, BatchOrigin, Drops, LiveMessage, Ready, SessionBatch, SessionStore,
 };
-use crate::router::Message;
 use crate::stored::MessageStore;
 use crate::types::NodeId;
 
@@ -97,7 +97,7 @@ impl ClusterState {
     /// The state that all begins with; seed and messages are as at [`SessionStore::new`].
     #[must_use]
     pub fn new(seed: u64, messages: Arc<dyn MessageStore>) -> Self {
-        Self::sliced(seed, messages, durable_sessions::SESSIONS_AT_ONCE)
+        Self::sliced(seed, messages, state::SESSIONS_AT_ONCE)
     }
 
     /// The same, with steps that serve so many sessions: at least one, and the same on all nodes.
@@ -232,7 +232,7 @@ fn apply_sessions(
     retained: &mut RetainedWriter<'_>,
     entry: EntryRules<'_>,
     batch: &SessionBatch,
-) -> durable_sessions::SessionBatchResult {
+) -> state::SessionBatchResult {
     let EntryRules { log_index, feature_level, policy, limits } = entry;
     let retained = RefCell::new(retained);
     let mut retain = |change| retained.borrow_mut().apply(change, limits).is_ok();

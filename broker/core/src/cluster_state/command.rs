@@ -13,8 +13,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::feature_level::FEATURE_LEVEL_MAX;
 use super::records::RecordsCommand;
 use super::secret::ClusterSecret;
-use crate::durable_sessions::{OperationOutcome, SessionBatch};
 use crate::retained::RetainedChange;
+use crate::state::{OperationOutcome, SessionBatch};
 use crate::types::Millis;
 
 /// Version of the batch's layout.

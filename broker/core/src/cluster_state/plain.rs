@@ -7,9 +7,9 @@ use broker_policy::Policy;
 
 use super::retained_store::Item;
 use super::{Feature, StateSnapshot};
-use crate::durable_sessions::{PlainSession, SessionsSnapshot};
 use crate::router::Message;
 use crate::sorted::Sorted;
+use crate::state::{PlainSession, SessionsSnapshot};
 use crate::stored::MessageLost;
 
 /// The part of the state that every MQTT broker has.

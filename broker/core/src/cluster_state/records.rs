@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::apply::Effect;
 use super::command::Outcome;
-use crate::durable_sessions::SessionStore;
+use crate::state::SessionStore;
 
 /// Commands that are recognised when they come again. The oldest one leaves.
 const REMEMBERED_MAX: usize = 4_096;

@@ -6,9 +6,9 @@ use super::{Engine, EngineConfig, Profile};
 use crate::codec::ReasonCode;
 use crate::codec::packet::PublishAck;
 use crate::connection::ConnectionSlot;
-use crate::durable_sessions::LeaseEnd;
 use crate::engine::parts::{Deliveries, Proposals};
 use crate::session::{AckError, InFlight};
+use crate::state::LeaseEnd;
 use crate::types::{Millis, PacketId};
 
 impl Engine {

@@ -12,8 +12,8 @@ use broker_policy::realm::without_attributes;
 use super::connect::recheck;
 use super::{Engine, RateLimit};
 use crate::connection::{ConnectionSlot, PendingConnect, Stage, slot_of};
-use crate::durable_sessions::IdempotencyKey;
 use crate::engine::parts::Outputs;
+use crate::state::IdempotencyKey;
 #[cfg(doc)]
 use crate::types::ClientId;
 use crate::types::{Claim, ConnectionId, Millis, QoS};

@@ -18,11 +18,11 @@ use super::publish::{Publisher, expiry};
 use super::{DropReason, Engine, EngineConfig, ProposalId};
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
-use crate::durable_sessions::DelayLimits;
 use crate::engine::trace::Source;
 use crate::person::{has_topic, is_user};
 use crate::router::{Author, Message};
 use crate::session::SessionSlot;
+use crate::state::DelayLimits;
 use crate::survey::DelayedKey;
 use crate::types::{ClientId, Millis, QoS};
 

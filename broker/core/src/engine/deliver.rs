@@ -10,11 +10,11 @@ use super::{Counters, DropReason, Effect, Engine, EngineConfig, Profile};
 use crate::codec::packet::Publish;
 use crate::codec::{PublishHeader, ReasonCode, ReceiverProperties};
 use crate::connection::{ConnectionSlot, Outlet};
-use crate::durable_sessions::Loss;
 use crate::engine::parts::{Deliveries, Outputs};
 use crate::engine::trace::Lost;
 use crate::router::Target;
 use crate::session::{Delivery, QueueLimits, Resend, Session, SessionSlot, Sessions, Since};
+use crate::state::Loss;
 use crate::types::{Millis, PacketId, QoS, SubscriptionId};
 
 pub(super) fn queue_limits(config: &EngineConfig) -> QueueLimits {

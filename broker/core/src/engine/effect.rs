@@ -9,10 +9,10 @@ use broker_policy::{Action, Policy};
 use super::{InterestChange, Reach};
 use crate::codec::ReasonCode;
 use crate::connection::AuthProof;
-use crate::durable_sessions::OperationOutcome;
 use crate::interest::InterestSeq;
 use crate::retained::RetainedChange;
 use crate::session::{RestMessage, SessionState};
+use crate::state::OperationOutcome;
 use crate::types::{Claim, ClientId, ConnectionId, ProposalId, ProtocolVersion};
 
 /// Numbers the proposals of one engine.
@@ -172,7 +172,7 @@ pub enum Effect {
     ProposeSessions {
         /// Names them in the answer.
         proposal: ProposalId,
-        /// [`Operation`](crate::durable_sessions::Operation)s one behind the other.
+        /// [`Operation`](crate::state::Operation)s one behind the other.
         operations: Vec<u8>,
         /// How far they must have come before the answer.
         reach: Reach,

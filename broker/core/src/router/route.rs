@@ -4,9 +4,9 @@ use broker_policy::Action;
 
 use super::entry::Subscriber;
 use super::shared_route::SharedRoute;
-use crate::durable_sessions::DurableRoute;
 use crate::gate::Checks;
 use crate::session::{Session, SessionSlot, Sessions};
+use crate::state::DurableRoute;
 use crate::topic::matches;
 use crate::types::{QoS, SubscriptionId};
 

@@ -5,8 +5,8 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, Weak};
 
 use super::{Block, MessageStore, StoredMessage};
-use crate::durable_sessions::store::lock;
 use crate::router::Message;
+use crate::state::store::lock;
 
 /// Puts new messages into blocks. They stay in memory until somebody moves their block.
 #[derive(Debug, Default)]

@@ -6,10 +6,10 @@
 use broker_admin_api::DeadLetter;
 use broker_core::codec::UserProperties;
 use broker_core::codec::packet::{Publish, PublishProperties};
-use broker_core::durable_sessions::UNDELIVERED_TOPIC;
 use broker_core::engine::LOOP_GUARD_PROPERTY;
 use broker_core::feed::{Publication, Queued, Stamp};
 use broker_core::router::Message;
+use broker_core::state::UNDELIVERED_TOPIC;
 use broker_core::types::{Millis, QoS};
 use broker_redact::Sensitive;
 use serde::{Deserialize, Serialize};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use broker_admin_api::IntegrationKind;
 use broker_config::{ActionSpec, BridgeSpec, Integrations, QueueSpec, RuleSpec, Secret, SinkSpec};
 use broker_core::feed::{FeedSpec, Stamp};
-use broker_core::streams::StreamSpec;
+use broker_core::state::streams::StreamSpec;
 use broker_extension::ExtensionRecord;
 use broker_pipeline::{BridgeRecord, Rule, RuleRecord, SinkRecord, StreamRecord};
 use broker_policy::{Policy, Record};

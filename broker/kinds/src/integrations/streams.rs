@@ -7,7 +7,7 @@ use broker_cluster::streams::Streams;
 use broker_config::stream_address::Start;
 use broker_config::{StreamGroup, StreamWhenFull};
 use broker_core::feed::{FeedError, FeedPlace};
-use broker_core::streams::{GroupSpec, GroupStart, StreamSpec, StreamStore};
+use broker_core::state::streams::{GroupSpec, GroupStart, StreamSpec, StreamStore};
 
 use super::plan::Plan;
 use super::{Entry, Integrations};

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use broker_cluster::WallClock;
 use broker_cluster::threads::{InterestUpdateId, ToHub, ToWorker, WorkerHandle, WorkerId};
-use broker_core::durable_sessions::{DelayLimits, SessionStore};
 use broker_core::engine::{ConnectionOrigin, DelayedLimits, Engine, EngineConfig, Intake};
 use broker_core::retained::RetainedSource;
+use broker_core::state::{DelayLimits, SessionStore};
 use broker_core::types::{Claim, ClientId, ConnectionId, Millis, NodeId};
 use broker_policy::Policy;
 use bytes::Bytes;

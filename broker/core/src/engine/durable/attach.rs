@@ -12,15 +12,13 @@ use crate::cluster_state::Feature;
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
 use crate::connection::{Connections, PendingConnect, Stage, Will, slot_of};
-use crate::durable_sessions::{
-    AttachForm, MessageForm, Operation, SessionView, WillForm, packet_id_of,
-};
 use crate::engine::EngineConfig;
 use crate::engine::durable::DurablePart;
 use crate::engine::events::Attempt;
 use crate::engine::parts::{Proposals, Registry};
 use crate::router::Message;
 use crate::session::{DurableView, SessionSlot, SessionState, Sessions};
+use crate::state::{AttachForm, MessageForm, Operation, SessionView, WillForm, packet_id_of};
 use crate::topic::is_shared;
 use crate::types::{ClientId, ConnectionId, Millis};
 

@@ -8,14 +8,14 @@ use super::{DurablePart, Reach, Wait};
 use crate::cluster_state::Feature;
 use crate::codec::packet::Publish;
 use crate::connection::PauseReason;
-use crate::durable_sessions::{MessageForm, Operation, SessionStore};
 use crate::engine::parts::Proposals;
 use crate::engine::publish::expiry;
 use crate::engine::{DropReason, Engine};
 use crate::feed::{EVENTS_PREFIX, Stamp};
-use crate::feeds::FeedOperation;
 use crate::router::{Message, Route};
 use crate::session::SessionSlot;
+use crate::state::feeds::FeedOperation;
+use crate::state::{MessageForm, Operation, SessionStore};
 use crate::types::{ConnectionId, Millis};
 
 /// Bytes of uncommitted messages that no publisher waits for. Beyond that their publishers are not

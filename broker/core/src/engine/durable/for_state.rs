@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::durable_sessions::{ALL_SHARDS, GroupForm, Pick};
+use crate::state::{ALL_SHARDS, GroupForm, Pick};
 
 /// The part of a message's audience that the replicated state sees to.
 #[derive(Debug)]

@@ -8,9 +8,6 @@ use crate::cluster_state::Feature;
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
 use crate::connection::slot_of;
-use crate::durable_sessions::{
-    ALL_SHARDS, DelayForm, Drops, MessageForm, Operation, PublisherForm, SessionRef, StampedForm,
-};
 use crate::engine::EngineConfig;
 use crate::engine::durable::DurablePart;
 use crate::engine::parts::{Deliveries, Proposals};
@@ -18,6 +15,9 @@ use crate::feed::Stamp;
 use crate::forward::Forwarded;
 use crate::router::{Message, Route};
 use crate::session::SessionSlot;
+use crate::state::{
+    ALL_SHARDS, DelayForm, Drops, MessageForm, Operation, PublisherForm, SessionRef, StampedForm,
+};
 use crate::types::{ConnectionId, Millis, PacketId, QoS};
 
 /// What a publisher waits for.

@@ -6,12 +6,12 @@ use crate::cluster_state::Feature;
 use crate::codec::ReasonCode;
 use crate::codec::packet::{Packet, Publish, PublishAck};
 use crate::connection::slot_of;
-use crate::durable_sessions::{IdempotencyKey, KeyOutcome, KeyedForm, MessageForm, Operation};
 use crate::engine::publish::expiry;
 use crate::engine::reason::of_caller;
 use crate::engine::{DropReason, Engine, REPEATED};
 use crate::router::{Message, Presence, Route};
 use crate::session::SessionSlot;
+use crate::state::{IdempotencyKey, KeyOutcome, KeyedForm, MessageForm, Operation};
 use crate::types::{ConnectionId, Millis, PacketId, QoS};
 
 /// Who sends a message with a key.

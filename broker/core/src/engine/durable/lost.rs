@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use super::settle::Verdict;
 use super::{Reach, Wait};
-use crate::durable_sessions::{Operation, SessionRef};
 use crate::engine::durable::DurablePart;
 use crate::engine::parts::Proposals;
 use crate::engine::{Claim, Engine};
 use crate::session::{RetainedCursor, SessionSlot};
+use crate::state::{Operation, SessionRef};
 use crate::types::{ClientId, Millis};
 
 /// Wait before what was lost is proposed again, in milliseconds.

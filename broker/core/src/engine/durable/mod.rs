@@ -29,11 +29,11 @@ pub(super) use settle::{Verdict, Wait};
 pub(super) use wills::WillEnd;
 
 use super::{DropReason, Effect, Engine, ProposalId};
-use crate::durable_sessions::{Operation, Outbound, SessionStore};
 use crate::engine::events::Events;
 use crate::engine::parts::Proposals;
 use crate::router::Route;
 use crate::session::SessionSlot;
+use crate::state::{Operation, Outbound, SessionStore};
 use crate::types::{Millis, QoS};
 
 /// Bytes of operations that are proposed together; a longer one is proposed alone.

@@ -12,14 +12,12 @@ use super::settle::Verdict;
 use super::{Reach, Wait};
 use crate::codec::ReasonCode;
 use crate::connection::ConnectionSlot;
-use crate::durable_sessions::{
-    LeaseEnd, MessageForm, Operation, Outbound, SessionRef, packet_id_of, seq_of,
-};
 use crate::engine::durable::DurablePart;
 use crate::engine::parts::{Deliveries, Proposals};
 use crate::engine::trace::Lost;
 use crate::retained::RetainedMessage;
 use crate::session::{Delivery, ReaderTag, RetainedCursor, SessionSlot, Sessions, Since};
+use crate::state::{LeaseEnd, MessageForm, Operation, Outbound, SessionRef, packet_id_of, seq_of};
 use crate::stored::MessageLost;
 use crate::types::{ConnectionId, Millis, PacketId, QoS};
 

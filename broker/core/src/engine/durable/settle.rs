@@ -8,9 +8,9 @@ use super::lost::End;
 use super::subscribe::{DurableSubscribe, DurableUnsubscribe};
 use crate::codec::ReasonCode;
 use crate::connection::{AckKind, slot_of};
-use crate::durable_sessions::{KeyOutcome, OperationOutcome};
 use crate::engine::streams::ReadingWait;
 use crate::session::{RetainedCursor, SessionSlot};
+use crate::state::{KeyOutcome, OperationOutcome};
 use crate::types::{ClientId, ConnectionId, Millis, PacketId};
 
 /// What waits for an operation.

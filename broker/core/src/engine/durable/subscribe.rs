@@ -9,13 +9,13 @@ use super::settle::Verdict;
 use super::{Reach, Wait};
 use crate::codec::ReasonCode;
 use crate::codec::packet::{Subscribe, Unsubscribe};
-use crate::durable_sessions::{Operation, SessionRef};
 use crate::engine::events::Event;
 use crate::engine::hooks::{ruled_filter, ruled_subscriptions};
 use crate::engine::parts::Proposals;
 use crate::engine::streams::Served;
 use crate::hooks::Ruling;
 use crate::session::{DurableView, SessionSlot, Sessions, Subscription, SubscriptionState};
+use crate::state::{Operation, SessionRef};
 use crate::topic::is_shared;
 use crate::types::{ConnectionId, Millis, PacketId};
 

@@ -13,11 +13,11 @@ use super::{DurablePart, Reach, Wait};
 use crate::cluster_state::Feature;
 use crate::codec::ReasonCode;
 use crate::connection::{Keeper, Stage, Will};
-use crate::durable_sessions::{KeepForm, Operation, SessionRef, WillKeeping, WillOperation};
 use crate::engine::close::WillFate;
 use crate::engine::publish::Publisher;
 use crate::engine::{Claim, Effect, Engine};
 use crate::session::{Session, SessionSlot};
+use crate::state::{KeepForm, Operation, SessionRef, WillKeeping, WillOperation};
 use crate::types::{ClientId, ConnectionId, Millis};
 
 /// Lost ends beyond which only those of wills in this node's copy of the state are proposed again.

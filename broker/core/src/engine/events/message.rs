@@ -7,7 +7,6 @@ use super::client::snake_case;
 use super::{Event, payload_of, without_nulls};
 use crate::codec::ReasonCode;
 use crate::codec::packet::{Publish, PublishProperties};
-use crate::durable_sessions::{Loss, Selection, Undelivered};
 use crate::engine::Engine;
 use crate::engine::parts::Deliveries;
 use crate::engine::publish::CONTROL_PREFIX;
@@ -16,6 +15,7 @@ use crate::feed::Stamp;
 use crate::gate::Failure;
 use crate::router::Message;
 use crate::session::SessionSlot;
+use crate::state::{Loss, Selection, Undelivered};
 use crate::stored::StoredMessage;
 use crate::types::Millis;
 

@@ -15,10 +15,10 @@ use super::durable::DurablePart;
 use super::parts::Deliveries;
 use crate::codec::packet::{Publish, PublishProperties};
 use crate::connection::Connection;
-use crate::durable_sessions::UNDELIVERED_TOPIC;
 use crate::feed::Stamp;
 use crate::gate::FAILURE_TOPIC;
 use crate::session::SessionSlot;
+use crate::state::UNDELIVERED_TOPIC;
 use crate::types::{Millis, QoS};
 
 /// The kinds of event.

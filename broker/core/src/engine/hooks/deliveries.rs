@@ -9,7 +9,6 @@ use broker_policy::Action;
 use crate::codec::packet::{Publish, PublishAck};
 use crate::codec::{PublishHeader, ReasonCode};
 use crate::connection::{ConnectionSlot, Held, slot_of};
-use crate::durable_sessions::LeaseEnd;
 use crate::engine::gate::PASS_STEPS_MAX;
 use crate::engine::outgoing::{Exit, Outgoing, Sent};
 use crate::engine::parts::Outputs;
@@ -17,6 +16,7 @@ use crate::engine::trace::Lost;
 use crate::engine::{DropReason, Engine};
 use crate::hooks::{Ruling, Subject, Ticket};
 use crate::session::InFlight;
+use crate::state::LeaseEnd;
 use crate::topic::matches;
 use crate::types::{Millis, QoS, SubscriptionId};
 

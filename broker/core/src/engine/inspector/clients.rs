@@ -10,10 +10,10 @@ use broker_policy::realm;
 
 use super::Inspector;
 use crate::connection::{AuthProof, Connection};
-use crate::durable_sessions::StoredQueue;
 use crate::engine::Engine;
 use crate::session::Session;
 use crate::session::inspect::{filters, queued, unix_seconds};
+use crate::state::StoredQueue;
 use crate::types::{ConnectionId, Millis, ProtocolVersion};
 
 impl Inspector<'_> {

@@ -5,12 +5,12 @@ use super::{CONTROL_PREFIX, Verdict};
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
 use crate::connection::slot_of;
-use crate::durable_sessions::IdempotencyKey;
 use crate::engine::durable::Keyed;
 use crate::engine::reason::of_caller;
 use crate::engine::receive::Handled;
 use crate::engine::{Engine, Terms};
 use crate::session::SessionSlot;
+use crate::state::IdempotencyKey;
 use crate::types::{ConnectionId, Millis};
 
 impl Engine {

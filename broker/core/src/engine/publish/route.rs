@@ -9,12 +9,12 @@ use super::super::{DropReason, Engine};
 use super::{Outcome, expiry};
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
-use crate::durable_sessions::{LiveAudience, LiveMessage, Loss};
 use crate::engine::parts::Deliveries;
 use crate::engine::trace::{Lost, Source};
 use crate::forward::visit_batch;
 use crate::router::{OwnMessages, Route, Subscriber, Target, hash_topic, merge};
 use crate::session::{SessionSlot, Sessions};
+use crate::state::{LiveAudience, LiveMessage, Loss};
 use crate::topic::matches;
 use crate::types::{ClientId, Millis, QoS};
 

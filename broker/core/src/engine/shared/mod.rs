@@ -16,11 +16,11 @@ use super::outgoing::Outgoing;
 use super::publish::{Publisher, Scope};
 use super::random::scale;
 use super::{Destination, DropReason, Engine, SharedSubscriptionStrategy as Strategy};
-use crate::durable_sessions::{DurableGroup, Pick};
 use crate::engine::parts::{Deliveries, Registry, Sharing};
 use crate::engine::trace::Lost;
 use crate::forward::{HOPS_MAX, Shared};
 use crate::router::{GroupIndex, MemberPlace, Presence, Route, SharedRoute, Target, hash_topic};
+use crate::state::{DurableGroup, Pick};
 use crate::types::{Millis, QoS};
 
 /// Who gets a message.

@@ -3,12 +3,12 @@
 use std::borrow::Cow;
 
 use super::{Key, RETRY_MILLIS, Reader, Turn};
-use crate::durable_sessions::{
-    MemberId, MessageForm, Operation, Position, ReaderState, ReadingOperation, Report, SessionRef,
-};
 use crate::engine::durable::{Verdict, Wait, is_lost};
 use crate::engine::{Engine, Reach};
 use crate::session::SessionSlot;
+use crate::state::{
+    MemberId, MessageForm, Operation, Position, ReaderState, ReadingOperation, Report, SessionRef,
+};
 use crate::types::{ConnectionId, Millis};
 
 /// What a proposal for a queue counts beside its messages.

@@ -5,11 +5,11 @@ use std::collections::VecDeque;
 
 use super::send::Sending;
 use super::{Next, PASS_WORK, Reader, ReadingWait, Turn, read, work_of};
-use crate::durable_sessions::{
+use crate::engine::Engine;
+use crate::state::streams::{Page, Read};
+use crate::state::{
     Job, LeaseEnd, MemberId, Position, ReaderState, ReadingOperation, Report, SUPPLY, Scan,
 };
-use crate::engine::Engine;
-use crate::streams::{Page, Read};
 use crate::topic::matches;
 use crate::types::{Millis, PacketId};
 

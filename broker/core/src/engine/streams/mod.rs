@@ -32,10 +32,10 @@ use table::{Key, Reader};
 
 use super::Engine;
 use crate::connection::ConnectionSlot;
-use crate::durable_sessions::{Selection, SessionStore};
 use crate::router::Message;
 use crate::session::SessionSlot;
-use crate::streams::{Item, Read, StreamStore};
+use crate::state::streams::{Item, Read, StreamStore};
+use crate::state::{Selection, SessionStore};
 use crate::types::{Millis, QoS};
 
 /// The work of all readers in one pass: about a millisecond. A look at a small message counts 1.

@@ -4,9 +4,9 @@ use broker_policy::Action;
 
 use super::send::Sending;
 use super::{Next, Reader, TURN_WORK, Turn, read, work_of};
-use crate::durable_sessions::{Position, ReaderState};
 use crate::engine::Engine;
-use crate::streams::{Item, Read};
+use crate::state::streams::{Item, Read};
+use crate::state::{Position, ReaderState};
 use crate::topic::matches;
 
 /// The least time between two moves of a durable position that no queue carries, in milliseconds.

@@ -9,7 +9,6 @@ use super::{Next, Turn};
 use crate::codec::packet::Publish;
 use crate::codec::{PublishHeader, UserProperties};
 use crate::connection::ConnectionSlot;
-use crate::durable_sessions::ReaderState;
 use crate::engine::Engine;
 use crate::engine::config::size;
 use crate::engine::frames::mount_bytes;
@@ -18,7 +17,8 @@ use crate::engine::parts::{Outputs, Proposals};
 use crate::engine::trace::Lost;
 use crate::router::Message;
 use crate::session::{ReaderTag, SessionSlot, Since};
-use crate::streams::{ID_PROPERTY as ID, Item};
+use crate::state::ReaderState;
+use crate::state::streams::{ID_PROPERTY as ID, Item};
 use crate::types::{Millis, PacketId, QoS, SubscriptionId};
 
 /// The User Property with the number of messages that retention has removed before this one could be read.

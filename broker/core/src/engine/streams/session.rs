@@ -5,12 +5,12 @@ use std::sync::Arc;
 use super::{Key, Next, Reader, Served, Turn};
 use crate::codec::ReasonCode;
 use crate::codec::packet::Unsubscribe;
-use crate::durable_sessions::ReaderState;
 use crate::engine::events::Event;
 use crate::engine::reason::Fault;
 use crate::engine::{Effect, Engine};
 use crate::hooks::Ruling;
 use crate::session::{SessionSlot, Subscription, SubscriptionState};
+use crate::state::ReaderState;
 use crate::types::Millis;
 
 /// Begins a reader that travels among a session's Subscriptions. Earlier versions read that format too,

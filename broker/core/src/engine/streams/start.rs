@@ -5,11 +5,11 @@ use broker_policy::Action;
 
 use crate::codec::packet::{Subscribe, SubscribeFilter};
 use crate::codec::{PacketType, ReasonCode};
-use crate::durable_sessions::{Position, ReaderState, Selection};
 use crate::engine::Engine;
 use crate::engine::reason::Fault;
 use crate::session::{ReaderTag, SessionSlot, Subscription};
-use crate::streams::{StreamSpec, StreamStats, StreamStore};
+use crate::state::streams::{StreamSpec, StreamStats, StreamStore};
+use crate::state::{Position, ReaderState, Selection};
 use crate::topic::is_shared;
 use crate::types::{Millis, QoS};
 

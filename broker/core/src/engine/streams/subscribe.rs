@@ -16,7 +16,6 @@ use crate::cluster_state::Feature;
 use crate::codec::ReasonCode;
 use crate::codec::packet::{Subscribe, SubscribeFilter};
 use crate::connection::{PauseReason, slot_of};
-use crate::durable_sessions::{GROUP_LIMITS, ReadingOperation, SessionRef};
 use crate::engine::Engine;
 use crate::engine::durable::Verdict;
 use crate::engine::events::Event;
@@ -24,6 +23,7 @@ use crate::engine::hooks::ruled_subscriptions;
 use crate::engine::receive::{Handled, Interrupt};
 use crate::hooks::Ruling;
 use crate::session::SessionSlot;
+use crate::state::{GROUP_LIMITS, ReadingOperation, SessionRef};
 use crate::types::{ConnectionId, Millis};
 
 /// The readers of one session.

@@ -9,10 +9,10 @@ use super::member::Member;
 use super::subscribe::Opening;
 use super::tail::Tail;
 use super::{Next, READER_WORK};
-use crate::durable_sessions::{LeaseEnd, ReaderState, Report};
 use crate::engine::timeout::TIMERS_PER_CALL_MAX;
 use crate::session::SessionSlot;
-use crate::streams::StreamStore;
+use crate::state::streams::StreamStore;
+use crate::state::{LeaseEnd, ReaderState, Report};
 use crate::types::{ConnectionId, Millis, PacketId};
 
 /// Bytes on their way into durable queues. Further readers wait, and leave the log to publishers.

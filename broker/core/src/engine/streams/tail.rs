@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 
 use super::{Key, READER_WORK, read, work_of};
-use crate::durable_sessions::{ReaderState, Selection};
-use crate::streams::{Read, StreamStore};
+use crate::state::streams::{Read, StreamStore};
+use crate::state::{ReaderState, Selection};
 use crate::topic::FilterTrie;
 use crate::types::Millis;
 

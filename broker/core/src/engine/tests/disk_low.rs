@@ -2,8 +2,8 @@
 
 use super::rig::*;
 use crate::codec::packet::*;
-use crate::durable_sessions::DelayLimits;
 use crate::engine::*;
+use crate::state::DelayLimits;
 use crate::types::{ConnectionId, ProtocolVersion, QoS};
 
 /// A durable subscriber that is away, one that is not durable, and a publisher.

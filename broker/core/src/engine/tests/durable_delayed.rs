@@ -4,8 +4,8 @@ use broker_policy::AclType;
 
 use super::rig::*;
 use crate::codec::packet::*;
-use crate::durable_sessions::DelayLimits;
 use crate::engine::*;
+use crate::state::DelayLimits;
 use crate::types::{ConnectionId, NodeId, ProtocolVersion, QoS};
 
 fn config() -> EngineConfig {

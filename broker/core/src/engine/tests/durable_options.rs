@@ -3,8 +3,8 @@
 use super::rig::*;
 use crate::codec::ReasonCode;
 use crate::codec::packet::*;
-use crate::durable_sessions::Operation;
 use crate::engine::*;
+use crate::state::Operation;
 use crate::types::{ConnectionId, NodeId, QoS};
 
 fn send(rig: &mut Rig, from: ConnectionId, topic: &str, qos: QoS) {

@@ -5,10 +5,10 @@ use serde_json::{Value, json};
 use super::rig::*;
 use crate::codec::packet::*;
 use crate::codec::{ReasonCode, UserProperties};
-use crate::durable_sessions::Operation;
 use crate::engine::*;
 use crate::feed::FeedSpec;
-use crate::feeds::FeedOperation;
+use crate::state::Operation;
+use crate::state::feeds::FeedOperation;
 
 fn declare(rig: &mut Rig, serial: u64, filter: &str) {
     let feeds = vec![FeedSpec {

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use super::rig::*;
 use crate::codec::packet::{Connect, Packet, Publish};
-use crate::durable_sessions::{DelayLimits, MessageForm, Operation};
 use crate::engine::{DelayedLimits, Engine, EngineConfig, SessionsOutcome, SysValue};
 use crate::feed::{FeedSpec, Queued};
-use crate::feeds::FeedOperation;
 use crate::memory_budget::Pressure;
+use crate::state::feeds::FeedOperation;
+use crate::state::{DelayLimits, MessageForm, Operation};
 
 fn declare(rig: &mut Rig, filters: &[&str]) {
     let (name, filters) = ("f".into(), filters.iter().map(|&filter| filter.into()).collect());

@@ -10,12 +10,12 @@ use super::reason::refusals;
 use super::rig::*;
 use super::trace::Tapped;
 use crate::codec::packet::*;
-use crate::durable_sessions::Operation;
 use crate::engine::{DelayedLimits, EngineConfig};
 use crate::feed::{FeedSpec, Queued};
-use crate::feeds::FeedOperation;
 use crate::gate::*;
 use crate::router::Message;
+use crate::state::Operation;
+use crate::state::feeds::FeedOperation;
 use crate::tap::Subject;
 use crate::types::{ConnectionId, Millis, QoS};
 

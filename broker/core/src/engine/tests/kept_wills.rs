@@ -2,9 +2,9 @@
 
 use super::rig::*;
 use crate::codec::packet::*;
-use crate::durable_sessions::{Operation, WillKeeping, WillOperation};
 use crate::engine::timeout::TIMERS_PER_CALL_MAX;
 use crate::engine::{Effect, EngineConfig, SessionsOutcome};
+use crate::state::{Operation, WillKeeping, WillOperation};
 use crate::types::{ConnectionId, NodeId};
 
 const GONE: &str = r#"PUBLISH will/a q0 "gone""#;

@@ -6,12 +6,12 @@ use broker_policy::Policy;
 
 use super::rig::{Rig, open_policy};
 use crate::cluster_state::FEATURE_LEVEL_MAX;
-use crate::durable_sessions::{
+use crate::engine::*;
+use crate::router::Message;
+use crate::state::{
     ApplyContext, BatchOrigin, Operation, OperationOutcome, Ready, SessionBatch,
     SessionBatchResult, SessionLimits, SessionStore,
 };
-use crate::engine::*;
-use crate::router::Message;
 use crate::types::*;
 
 /// A node's part in the state.

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use super::rig::*;
 use crate::codec::packet::{Connect, Packet, Publish};
-use crate::durable_sessions::{DelayLimits, Operation};
 use crate::engine::{DelayedLimits, Engine, EngineConfig};
 use crate::router::{AcknowledgeWhen, DurabilityRule};
-use crate::streams::{Read, StreamOperation, StreamSpec};
+use crate::state::streams::{Read, StreamOperation, StreamSpec};
+use crate::state::{DelayLimits, Operation};
 use crate::types::ProtocolVersion::V311;
 
 const ROOMY: u64 = 1 << 30;

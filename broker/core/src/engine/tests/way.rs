@@ -7,9 +7,9 @@ use broker_policy::{AclType, Policy};
 
 use super::rig::*;
 use crate::codec::packet::*;
-use crate::durable_sessions::{DelayLimits, Operation, SessionLimits};
 use crate::engine::*;
 use crate::router::{Author, Message};
+use crate::state::{DelayLimits, Operation, SessionLimits};
 use crate::survey::{HeldSubscription, STEP_WORK, SubscriptionVisitor};
 use crate::topic::{Rewrite, RewriteAction};
 use crate::types::{ConnectionId, Millis, NodeId, QoS};

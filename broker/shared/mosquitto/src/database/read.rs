@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use broker_core::codec::packet::{Publish, SubscriptionOptions};
-use broker_core::durable_sessions::PlainSession;
 use broker_core::router::Message;
 use broker_core::session::{DeliveryState, InFlightState, SessionState, SubscriptionState};
+use broker_core::state::PlainSession;
 use broker_core::topic::{TopicFilter, matches};
 use broker_core::types::{ClientId, Millis, PacketId, QoS, SubscriptionId};
 

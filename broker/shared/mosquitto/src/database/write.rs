@@ -6,9 +6,9 @@ use std::sync::Arc;
 use broker_core::cluster_state::PlainState;
 use broker_core::codec::SubscriptionIds;
 use broker_core::codec::packet::{Publish, PublishProperties};
-use broker_core::durable_sessions::PlainSession;
 use broker_core::router::Message;
 use broker_core::session::{DeliveryState, SessionState};
+use broker_core::state::PlainSession;
 use broker_core::types::{Millis, PacketId, QoS, SubscriptionId};
 
 use super::message::{bare, encoded};

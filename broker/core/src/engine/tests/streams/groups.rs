@@ -2,9 +2,9 @@
 
 use super::*;
 use crate::codec::ReasonCode;
-use crate::durable_sessions::{GroupStatus, ReadingOperation};
 use crate::engine::SessionsOutcome;
-use crate::streams::{GroupSpec, GroupStart};
+use crate::state::streams::{GroupSpec, GroupStart};
+use crate::state::{GroupStatus, ReadingOperation};
 use crate::types::NodeId;
 
 pub(super) const GROUP: &str = "$share/g/$stream/s/#";

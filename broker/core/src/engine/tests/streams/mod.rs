@@ -14,12 +14,12 @@ use super::rig::*;
 use crate::cluster_state::FEATURE_LEVEL_MAX;
 use crate::codec::packet::{Connect, Packet};
 use crate::codec::{DecodeLimits, Decoded, Sender, decode};
-use crate::durable_sessions::{Operation, SessionsSnapshot};
 use crate::engine::{Engine, EngineConfig};
 use crate::feed::FeedSpec;
-use crate::feeds::FeedOperation;
+use crate::state::feeds::FeedOperation;
+use crate::state::streams::{StreamOperation, StreamSpec};
+use crate::state::{Operation, SessionsSnapshot};
 use crate::stored::{FileRange, Sink, Source};
-use crate::streams::{StreamOperation, StreamSpec};
 use crate::types::{ConnectionId, QoS};
 
 const FIRST: &str = "$stream/s/@first/#";

@@ -1,0 +1,318 @@
+//! Applies batches of operations. Deterministic: the outcome depends on the state and the batch.
+
+use std::sync::MutexGuard;
+
+use super::applied::{ApplyContext, Ready, SessionBatchResult};
+use super::batch::{BatchOrigin, OperationOutcome, SessionBatch, SessionLimits};
+use super::control::{Control, Proposer};
+use super::operation::{GroupForm, Operation, Pick, SessionRef};
+use super::publish::Receivers;
+use super::sessions::index::Place;
+use super::sessions::leave::Farewell;
+use super::sessions::record::SessionRecord;
+use super::store::{SessionStore, is_membership};
+use super::work::MESSAGE;
+use super::{ALL_SHARDS, shard_of};
+use crate::session::SubscriptionState;
+use crate::types::Millis;
+
+/// Proposers that are remembered; the one that started first is forgotten beyond that.
+const PROPOSERS_MAX: usize = 1024;
+
+impl SessionStore {
+    /// Applies a batch; the second time it changes nothing and answers the same.
+    pub fn apply<'a>(
+        &'a self,
+        batch: &SessionBatch,
+        context: ApplyContext<'a>,
+    ) -> SessionBatchResult {
+        let mut applying = Applying::new(self, batch.origin, batch.now, batch.limits, context);
+        if let Some(outcomes) = applying.begin(&batch.operations) {
+            return SessionBatchResult { outcomes, ..applying.applied };
+        }
+        let mut rest = &batch.operations[..];
+        while !rest.is_empty() {
+            let outcome = match postcard::take_from_bytes::<Operation<'_>>(rest) {
+                Ok((operation, tail)) => {
+                    rest = tail;
+                    applying.carry_out(operation)
+                }
+                Err(_) => {
+                    rest = &[];
+                    OperationOutcome::Malformed
+                }
+            };
+            applying.applied.outcomes.push(outcome);
+        }
+        applying.end()
+    }
+}
+
+/// A batch that is being applied.
+pub(super) struct Applying<'a> {
+    pub(super) store: &'a SessionStore,
+    pub(super) control: MutexGuard<'a, Control>,
+    pub(super) origin: BatchOrigin,
+    pub(super) now: Millis,
+    pub(super) limits: SessionLimits,
+    pub(super) context: ApplyContext<'a>,
+    pub(super) applied: SessionBatchResult,
+    /// Whether the store's coverage is that of this batch's policy.
+    pub(super) knows_coverage: bool,
+}
+
+impl<'a> Applying<'a> {
+    fn new(
+        store: &'a SessionStore,
+        origin: BatchOrigin,
+        now: Millis,
+        limits: SessionLimits,
+        context: ApplyContext<'a>,
+    ) -> Self {
+        let mut control = store.control();
+        control.work.enter(context.log_index);
+        Self {
+            store,
+            control,
+            origin,
+            now,
+            limits: store.in_force(limits),
+            context,
+            knows_coverage: false,
+            applied: SessionBatchResult {
+                lists_undelivered: store.lists_undelivered(),
+                ..SessionBatchResult::default()
+            },
+        }
+    }
+
+    /// Looks who proposes. Gives the outcomes if the batch is not to be applied.
+    fn begin(&mut self, operations: &[u8]) -> Option<Vec<OperationOutcome>> {
+        let BatchOrigin { node, start, seq, settled } = self.origin;
+        let known = self.control.proposers.get(&node).map(|proposer| proposer.start);
+        if known.is_some_and(|known| known > start) {
+            return Some(all_stale(operations));
+        }
+        if known.is_some_and(|known| known < start) {
+            self.process_gone(node, start - 1);
+        }
+        if known != Some(start) {
+            self.control.proposers.insert(node, Proposer { start, ..Proposer::default() });
+            self.forget_proposers();
+        }
+        let proposer = self.control.proposers.entry(node).or_default();
+        proposer.outcomes.retain(|batch, _| *batch >= settled);
+        if seq <= proposer.last && proposer.last != 0 {
+            let outcomes = proposer.outcomes.get(&seq).cloned();
+            return Some(outcomes.unwrap_or_else(|| all_stale(operations)));
+        }
+        proposer.last = seq;
+        None
+    }
+
+    fn forget_proposers(&mut self) {
+        if self.control.proposers.len() > PROPOSERS_MAX {
+            let proposers = self.control.proposers.iter();
+            let first = proposers.min_by_key(|(node, p)| (p.start, **node)).map(|(node, _)| *node);
+            first.map(|node| self.control.proposers.remove(&node));
+        }
+    }
+
+    fn end(mut self) -> SessionBatchResult {
+        let outcomes = self.applied.outcomes.clone();
+        self.control.totals.operations += outcomes.len() as u64;
+        self.control.work.total += outcomes.len() as u64 * MESSAGE;
+        self.control.wake_keeper();
+        self.store.publish_totals(&self.control);
+        self.store.streams().end_batch();
+        self.control.woken.drain(..).for_each(std::task::Waker::wake);
+        if let Some(proposer) = self.control.proposers.get_mut(&self.origin.node) {
+            proposer.outcomes.insert(self.origin.seq, outcomes);
+        }
+        self.applied
+    }
+
+    fn carry_out(&mut self, operation: Operation<'_>) -> OperationOutcome {
+        match operation {
+            Operation::Attach(asked) => self.attach(asked, None),
+            Operation::AttachClaimed { claim, attach } => self.attach(attach, Some(claim)),
+            Operation::Detach { session, sent_to, is_will_dropped, expiry_seconds } => {
+                self.detach(session, sent_to, Farewell { is_will_dropped, expiry_seconds }, &[])
+            }
+            Operation::DetachMember { session, sent_to, is_will_dropped, expiry_seconds, live } => {
+                self.detach(session, sent_to, Farewell { is_will_dropped, expiry_seconds }, &live)
+            }
+            Operation::Discard { client_id } => self.discard(client_id, None),
+            Operation::DiscardClaimed { claim, client_id } => self.discard(client_id, Some(claim)),
+            Operation::Subscribe { session, subscriptions } => {
+                self.subscribe(session, subscriptions)
+            }
+            Operation::Unsubscribe { session, filters } => {
+                self.unsubscribe(session, &filters, None)
+            }
+            Operation::Leave { session, filters, sent_to, live } => {
+                self.unsubscribe(session, &filters, Some((sent_to, &live)))
+            }
+            Operation::Publish { publisher, shards, groups, is_retained, message } => {
+                let groups = groups.into_iter().map(next_of).collect();
+                let receivers = Receivers { shards, groups, served: None };
+                self.publish(publisher, receivers, is_retained, message, None)
+            }
+            Operation::PublishShared { publisher, shards, groups, is_retained, message } => {
+                let receivers = Receivers { shards, groups, served: None };
+                self.publish(publisher, receivers, is_retained, message, None)
+            }
+            Operation::PublishStamped(form) => self.publish_stamped(form),
+            Operation::PublishKeyed(form) => self.publish_keyed(&form),
+            Operation::Feed(operation) => self.change_feeds(operation),
+            Operation::Stream(operation) => self.change_streams(operation),
+            Operation::PublishAnywhere { publisher, served, groups, is_retained, message } => {
+                let receivers = Receivers { shards: ALL_SHARDS, groups, served: Some(&served) };
+                self.publish(publisher, receivers, is_retained, message, None)
+            }
+            Operation::Acknowledge { session, seqs } => self.with_current(session, |record| {
+                seqs.iter().for_each(|seq| drop(record.finish(*seq)));
+            }),
+            Operation::Receive { session, seqs } => self.with_current(session, |record| {
+                seqs.iter().for_each(|seq| {
+                    record.receive(*seq);
+                })
+            }),
+            Operation::Release { session, packet_ids } => self.with_current(session, |record| {
+                packet_ids.iter().for_each(|id| {
+                    record.inbound.remove(id);
+                })
+            }),
+            Operation::Deliver { session, qos, retain, subscription_id, message } => {
+                self.deliver(session, qos, retain, subscription_id, message)
+            }
+            Operation::Forget { username, topics } => self.forget(username, &topics),
+            Operation::Withdraw { session, seqs } => self.withdraw(session, &seqs),
+            Operation::Will(operation) => self.change_wills(operation),
+            Operation::Reading(operation) => self.change_reading(operation),
+            Operation::Delay(form) => self.delay(form),
+            Operation::DeleteDelayed { due_at, number } => self.delete_delayed((due_at, number)),
+            Operation::DeleteSubscription { client_id, filter } => self.revoke(client_id, filter),
+            Operation::Judged { number, is_passed, others } => {
+                self.judged(number, is_passed, &others)
+            }
+            Operation::Expire { sessions_max } => self.expire(sessions_max),
+            Operation::NodeGone { node, start } => {
+                self.process_gone(node, start);
+                OperationOutcome::Done
+            }
+        }
+    }
+
+    /// The connection is gone; `live` are the session's groups that others go on with.
+    fn detach(
+        &mut self,
+        session: SessionRef<'_>,
+        sent_to: u64,
+        farewell: Farewell,
+        live: &[&str],
+    ) -> OperationOutcome {
+        self.end_if_doomed(session.client_id);
+        if !self.is_current(session) {
+            return OperationOutcome::Stale;
+        }
+        self.part(session.client_id, Some(sent_to), farewell, live);
+        OperationOutcome::Done
+    }
+
+    /// Whether the session is still this connection's.
+    pub(super) fn is_current(&self, session: SessionRef<'_>) -> bool {
+        let shard = self.store.shard(session.client_id);
+        shard.get(session.client_id).is_some_and(|record| is_held(record, session))
+    }
+
+    /// Changes the queue or the inbound messages of a session.
+    pub(super) fn with_current(
+        &mut self,
+        session: SessionRef<'_>,
+        change: impl FnOnce(&mut SessionRecord),
+    ) -> OperationOutcome {
+        let mut shard = self.store.shard(session.client_id);
+        let record = shard.get_mut(session.client_id).filter(|record| is_held(record, session));
+        let Some(record) = record else { return OperationOutcome::Stale };
+        self.change_queue(record, change);
+        OperationOutcome::Done
+    }
+
+    /// Finishes messages of a session, and counts that.
+    pub(super) fn change_queue(
+        &mut self,
+        record: &mut SessionRecord,
+        change: impl FnOnce(&mut SessionRecord),
+    ) {
+        let (before, window_end) = ((record.messages, record.bytes), record.window_end());
+        change(record);
+        record.trim();
+        self.control.count(before, (record.messages, record.bytes));
+        // Further messages have a Packet Identifier now.
+        if let Some(holder) = record.holder.filter(|_| record.window_end() > window_end) {
+            self.applied.ready.push(Ready { holder, client_id: record.client_id.clone() });
+        }
+    }
+
+    pub(super) fn subscribe(
+        &mut self,
+        session: SessionRef<'_>,
+        subscriptions: Vec<SubscriptionState>,
+    ) -> OperationOutcome {
+        if !self.is_current(session) {
+            return OperationOutcome::Stale;
+        }
+        self.catch_up(session.client_id);
+        let number = shard_of(session.client_id);
+        let mut has_changed = false;
+        for subscription in subscriptions {
+            let mut shard = self.store.shard_at(number);
+            let Some(slot) = shard.slot_of(session.client_id) else { continue };
+            let Some(record) = shard.table.at_mut(slot) else { continue };
+            // A group keeps its turn when its only member subscribes again.
+            let stays_member = is_membership(&subscription);
+            let (at, earlier) = match record.subscriptions.position(&subscription.filter) {
+                Some(at) if record.subscriptions[at] == subscription => continue,
+                Some(at) => (at, Some(record.subscriptions.replace(at, subscription))),
+                None => {
+                    record.subscriptions.push(subscription);
+                    (record.subscriptions.len() - 1, None)
+                }
+            };
+            let (mut index, place) = (self.store.write_index(), Place::new(number, slot));
+            if let Some(earlier) = earlier.filter(|_| !stays_member) {
+                has_changed |= index.remove(&shard.table, place, &earlier);
+            }
+            has_changed |= index.add(&mut shard.table, place, at);
+        }
+        if has_changed {
+            self.store.index_changed();
+        }
+        OperationOutcome::Done
+    }
+}
+
+/// A group whose next member is meant.
+pub(super) const fn next_of(key: &str) -> GroupForm<'_> {
+    GroupForm { key, pick: Pick::Next, has_live: false }
+}
+
+fn is_held(record: &SessionRecord, session: SessionRef<'_>) -> bool {
+    record.attachment == session.attachment && record.holder.is_some()
+}
+
+/// The outcomes of a batch that comes too late.
+fn all_stale(operations: &[u8]) -> Vec<OperationOutcome> {
+    let mut rest = operations;
+    let next = std::iter::from_fn(|| {
+        let (_, tail) = postcard::take_from_bytes::<Operation<'_>>(rest).ok()?;
+        rest = tail;
+        Some(OperationOutcome::Stale)
+    });
+    next.collect()
+}
+
+#[cfg(test)]
+#[path = "apply_test.rs"]
+mod tests;

@@ -1,0 +1,183 @@
+//! Applies operations to readers and groups. Deterministic.
+
+use std::sync::Arc;
+
+use serde_json::json;
+
+use super::{Job, Position, ReaderState, ReadingOperation, Report, Selection};
+use crate::codec::packet::{Publish, PublishProperties};
+use crate::feed::Stamp;
+use crate::router::Message;
+use crate::session::Since;
+use crate::state::OperationOutcome::{self, Done, Full, NoFeed, Stale};
+use crate::state::apply::Applying;
+use crate::state::sessions::entry::Entry;
+use crate::state::work::MESSAGE;
+use crate::state::{MessageForm, SessionRef};
+use crate::types::{Millis, NodeId, QoS};
+
+/// The event about a message that has used up its tries.
+const GIVEN_UP_TOPIC: &str = "$events/stream_given_up";
+
+impl Applying<'_> {
+    pub(in crate::state) fn change_reading(
+        &mut self,
+        operation: ReadingOperation<'_>,
+    ) -> OperationOutcome {
+        use ReadingOperation as Op;
+        let store = self.store;
+        let outcome = match operation {
+            Op::Look => return Done,
+            Op::Open { session, .. } | Op::Close { session, .. } | Op::Fill { session, .. }
+                if !self.is_current(session) =>
+            {
+                return Stale;
+            }
+            Op::Open { session, reader, goes_on } => {
+                return self.open_reader(session.client_id, reader.into_owned(), goes_on);
+            }
+            Op::Close { session, text } => {
+                return store.reading().close(session.client_id, text).map_or(NoFeed, |_| Done);
+            }
+            Op::Fill { session, text, messages, to } => {
+                return self.fill_session(session, text, messages, to).unwrap_or(NoFeed);
+            }
+            Op::Create { selection, start } => {
+                return store.reading().groups.create(&selection, Some(start));
+            }
+            Op::Join { selection, member, window } => {
+                let (groups, start) = (&mut store.reading().groups, self.origin.start);
+                let created = groups.create(&selection, None);
+                let joined = groups.change(&selection, |it, _, _| it.join(member, start, window));
+                Some(if joined == Some(true) { Done } else { created })
+            }
+            Op::Supply(selection, scan) => {
+                self.control.work.total += scan.found.len() as u64;
+                let groups = &mut store.reading().groups;
+                groups
+                    .change(&selection, |queue, _, tally| queue.supply(&scan, tally))
+                    .map(|()| Done)
+            }
+            Op::Report(report) => self.take_report(&report),
+            Op::Rewind { stream, group, offset } => store.streams().bounds(stream).and_then(|it| {
+                let offset = offset.clamp(it.first, it.end);
+                store.reading().groups.rewind(stream, group, offset).map(|()| Done)
+            }),
+            Op::DeleteGroup { stream, group } => store.reading().groups.delete(stream, group),
+        };
+        store.streams().note_change();
+        outcome.unwrap_or(NoFeed)
+    }
+
+    /// The members of groups at this process, and at the node's earlier ones, are gone.
+    pub(in crate::state) fn dismiss_from_groups(&mut self, node: NodeId, start: u64) {
+        self.store.reading().groups.dismiss(node, start);
+        self.store.streams().note_change();
+    }
+
+    fn open_reader(
+        &self,
+        client_id: &str,
+        mut new: ReaderState,
+        goes_on: bool,
+    ) -> OperationOutcome {
+        let mut reading = self.store.reading();
+        if let Some(earlier) = reading.close(client_id, new.tag.text()).filter(|_| goes_on) {
+            new.position = earlier.position;
+        }
+        match reading.readers.get_mut(client_id) {
+            Some(readers) => readers.push(new),
+            None => reading.readers.insert_mut(client_id.into(), vec![new]),
+        }
+        Done
+    }
+
+    fn fill_session(
+        &mut self,
+        session: SessionRef<'_>,
+        text: &str,
+        mut messages: Vec<(u64, MessageForm<'_>)>,
+        to: Option<Position>,
+    ) -> Option<OperationOutcome> {
+        if !messages.is_empty() && !self.has_room_for_reader(session.client_id) {
+            return Some(Full);
+        }
+        let (store, since) = (self.store, Since::at(self.now));
+        let mut reading = store.reading();
+        let readers = reading.readers.get_mut(session.client_id)?;
+        let reader = readers.iter_mut().find(|reader| reader.tag.text() == text)?;
+        if let Some(to) = to {
+            // A worker that has heard no outcome proposes the same messages again.
+            messages.retain(|(offset, _)| *offset >= reader.position.offset);
+            if to.offset > reader.position.offset {
+                reader.position = to;
+            }
+        }
+        let (id, share) = (reader.id, reader.tag.to_share());
+        drop(reading);
+        self.control.work.total += messages.len() as u64 * MESSAGE;
+        let entries = messages.iter().map(|(_, form)| {
+            let message = store.messages().keep(Arc::new(form.message()));
+            let mut entry = Entry::new(&message, message.qos(), message.retain());
+            entry.set_since(since);
+            entry.by(id.map(|id| [id].into()), Some(Arc::clone(&share)))
+        });
+        let entries: Vec<Entry> = entries.collect();
+        Some(
+            self.with_current(session, |record| entries.into_iter().for_each(|it| record.push(it))),
+        )
+    }
+
+    /// A stream can wait, so it leaves half of a queue to live messages.
+    fn has_room_for_reader(&mut self, client_id: &str) -> bool {
+        self.catch_up(client_id);
+        let limits = &self.limits;
+        self.control.totals.bytes < limits.bytes_total_max
+            && self.store.shard(client_id).get(client_id).is_some_and(|record| {
+                record.has_room(0, limits)
+                    && record.messages <= limits.in_flight_max + limits.messages_max / 2
+                    && record.bytes <= limits.bytes_max / 2
+            })
+    }
+
+    fn take_report(&mut self, report: &Report) -> Option<OperationOutcome> {
+        let Report { selection, member, ends, is_last } = report;
+        self.control.work.total += ends.len() as u64 * MESSAGE;
+        let given_up = self.store.reading().groups.change(selection, |queue, tries, tally| {
+            let given_up = ends.iter().filter_map(|end| queue.end(*member, *end, tries, tally));
+            let given_up: Vec<Job> = given_up.collect();
+            if *is_last {
+                queue.leave(*member);
+            }
+            given_up
+        })?;
+        given_up.into_iter().for_each(|job| self.emit_given_up(selection, job));
+        Some(Done)
+    }
+
+    /// The state makes this event, so that it is made exactly once.
+    fn emit_given_up(&mut self, selection: &Selection, job: Job) {
+        let fields = json!({
+            "event": "stream.given_up",
+            "timestamp": self.now.0,
+            "stream_name": selection.stream,
+            "stream_group": selection.group,
+            "stream_id": job.id,
+            "topic": selection.filter,
+            "stream_tries": job.failures,
+        });
+        let payload = fields.to_string();
+        let publish = Publish {
+            dup: false,
+            qos: QoS::AtMostOnce,
+            retain: false,
+            topic: GIVEN_UP_TOPIC,
+            packet_id: None,
+            properties: PublishProperties::default(),
+            payload: payload.as_bytes(),
+        };
+        if let Ok(message) = Message::new(&publish, Millis::NEVER) {
+            self.offer(GIVEN_UP_TOPIC, MessageForm::of(&message), Stamp::of(self.now, "", None));
+        }
+    }
+}

@@ -1,0 +1,272 @@
+//! The groups of all streams. Pure.
+//!
+//! As in MQTT, each filter of a share name has a queue of its own. So a member with a narrow filter
+//! takes nothing from those with a wide one.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use broker_config::StreamGroup;
+use serde::{Deserialize, Serialize};
+
+use super::work_queue::{Job, MEMBERS_MAX, Tally, WorkQueue};
+use super::{MemberId, Position, Selection};
+use crate::state::feeds::NUMBERS_PER_MILLI;
+use crate::state::streams::{Bounds, GroupStart, StreamStore};
+use crate::state::{OperationOutcome, SessionStore};
+use crate::types::{Millis, NodeId};
+
+/// The groups of a stream that members have made.
+const GROUPS_MAX: usize = 64;
+
+/// The filters of a group.
+const QUEUES_MAX: usize = 16;
+
+/// What a client is told at one of these limits.
+pub(crate) const GROUP_LIMITS: &str = "a stream has at most 64 undeclared groups, a group 16 \
+    filters, and a filter 1000 members: delete a group that is not needed";
+
+/// How a group is doing.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct GroupStatus {
+    /// Its share name.
+    pub name: String,
+    /// Whether the stream declares it. Otherwise a member has made it.
+    pub is_declared: bool,
+    /// Connected members.
+    pub members: u64,
+    /// Unfinished messages of its slowest filter, with those that were not matched against it yet.
+    pub lag: u64,
+    /// Messages that members hold.
+    pub in_flight: u64,
+    /// Times that a message was taken back from a member, to be sent again.
+    pub redelivered: u64,
+    /// Messages that have used up their tries.
+    pub given_up: u64,
+    /// Messages that retention has removed before they were finished.
+    pub missed: u64,
+    /// The oldest unfinished message.
+    pub oldest_offset: Option<u64>,
+}
+
+/// What the state has for a member.
+#[derive(Debug)]
+pub(crate) struct Standing {
+    /// Its new leases by number; `None` if it is no member.
+    pub(crate) leases: Option<Vec<(u64, Job)>>,
+    pub(crate) ack_timeout_millis: u64,
+    /// The epoch and the start of a scan that it should make.
+    pub(crate) scan: Option<(u64, Position)>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+struct Group {
+    is_declared: bool,
+    ack_timeout_millis: u64,
+    tries: u32,
+    /// Where a new filter begins, and the number of that beginning.
+    start: Position,
+    epoch: u64,
+    queues: BTreeMap<Arc<str>, Arc<WorkQueue>>,
+    tally: Tally,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+struct OfStream {
+    incarnation: u64,
+    groups: BTreeMap<Arc<str>, Group>,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(in crate::state) struct Groups {
+    /// An entry for each declared stream.
+    streams: BTreeMap<String, OfStream>,
+    last_epoch: u64,
+}
+
+impl Group {
+    fn new(start: Position, last_epoch: &mut u64) -> Self {
+        *last_epoch += 1;
+        Self {
+            is_declared: false,
+            ack_timeout_millis: u64::from(StreamGroup::ACK_TIMEOUT_SECONDS) * 1_000,
+            tries: StreamGroup::TRIES_MAX,
+            start,
+            epoch: *last_epoch,
+            queues: BTreeMap::new(),
+            tally: Tally::default(),
+        }
+    }
+
+    fn status(&self, name: &str, bounds: Bounds) -> GroupStatus {
+        let Tally { redelivered, given_up, missed } = self.tally;
+        let (name, is_declared) = (name.to_owned(), self.is_declared);
+        let mut status =
+            GroupStatus { name, is_declared, redelivered, given_up, missed, ..Default::default() };
+        let unused = self.queues.is_empty().then(|| self.new_queue());
+        for queue in self.queues.values().chain(&unused) {
+            let next = queue.next.offset.clamp(bounds.first, bounds.end);
+            let (mut lag, mut oldest) = (bounds.end - next, next);
+            status.missed += bounds.first.saturating_sub(queue.next.offset);
+            for offset in queue.unfinished().filter(|offset| *offset >= bounds.first) {
+                (lag, oldest) = (lag + 1, oldest.min(offset));
+            }
+            status.members += queue.members().len() as u64;
+            status.in_flight += queue.leased().count() as u64;
+            status.lag = status.lag.max(lag);
+            if lag > 0 {
+                status.oldest_offset = Some(status.oldest_offset.unwrap_or(oldest).min(oldest));
+            }
+        }
+        status
+    }
+
+    fn new_queue(&self) -> Arc<WorkQueue> {
+        let mut queue = WorkQueue::default();
+        queue.restart(self.epoch, self.start);
+        Arc::new(queue)
+    }
+}
+
+impl Groups {
+    /// Follows the declared streams. A group that stays keeps its position, whatever its start says.
+    pub(in crate::state) fn declare(&mut self, streams: &StreamStore, now: Millis) {
+        let mut earlier = std::mem::take(&mut self.streams);
+        for spec in streams.specs() {
+            let Some(Bounds { incarnation, end, .. }) = streams.bounds(&spec.name) else {
+                continue;
+            };
+            let known = earlier.remove(&spec.name).filter(|it| it.incarnation == incarnation);
+            let mut groups = known.unwrap_or_default().groups;
+            groups.retain(|name, group| {
+                !group.is_declared || spec.groups.iter().any(|it| it.name == **name)
+            });
+            for declared in &spec.groups {
+                let least_id = match declared.start {
+                    GroupStart::New => None,
+                    GroupStart::First => Some(0),
+                    GroupStart::Ago(millis) => {
+                        Some(now.0.saturating_sub(millis).saturating_mul(NUMBERS_PER_MILLI))
+                    }
+                    GroupStart::From(id) => Some(id),
+                };
+                let offset = least_id.and_then(|id| streams.seek(&spec.name, id)).unwrap_or(end);
+                let start = Position { offset, least_id: least_id.unwrap_or(0), missed: 0 };
+                let group = groups.entry(declared.name.as_str().into());
+                let group = group.or_insert_with(|| Group::new(start, &mut self.last_epoch));
+                (group.is_declared, group.ack_timeout_millis, group.tries) =
+                    (true, declared.ack_timeout_millis, declared.tries_max);
+            }
+            self.streams.insert(spec.name, OfStream { incarnation, groups });
+        }
+    }
+
+    /// Makes the selection's queue, and with a `start` its group too, and says if a member fits in.
+    pub(super) fn create(&mut self, of: &Selection, start: Option<Position>) -> OperationOutcome {
+        let stream =
+            self.streams.get_mut(&*of.stream).filter(|it| it.incarnation == of.incarnation);
+        let (Some(OfStream { groups, .. }), Some(name)) = (stream, &of.group) else {
+            return OperationOutcome::NoFeed;
+        };
+        if let Some(start) = start.filter(|_| !groups.contains_key(name)) {
+            if groups.values().filter(|group| !group.is_declared).count() >= GROUPS_MAX {
+                return OperationOutcome::Full;
+            }
+            groups.insert(Arc::clone(name), Group::new(start, &mut self.last_epoch));
+        }
+        let Some(group) = groups.get_mut(name) else { return OperationOutcome::NoFeed };
+        if !group.queues.contains_key(&of.filter) && group.queues.len() < QUEUES_MAX {
+            group.queues.insert(Arc::clone(&of.filter), group.new_queue());
+        }
+        match group.queues.get(&of.filter) {
+            Some(queue) if queue.members().len() < MEMBERS_MAX => OperationOutcome::Done,
+            _ => OperationOutcome::Full,
+        }
+    }
+
+    fn group(&mut self, of: &Selection) -> Option<&mut Group> {
+        let stream =
+            self.streams.get_mut(&*of.stream).filter(|it| it.incarnation == of.incarnation);
+        stream?.groups.get_mut(of.group.as_ref()?)
+    }
+
+    /// Changes a queue, and deals what can be dealt then. `change` also gets the group's tries.
+    pub(super) fn change<T>(
+        &mut self,
+        of: &Selection,
+        change: impl FnOnce(&mut WorkQueue, u32, &mut Tally) -> T,
+    ) -> Option<T> {
+        let group = self.group(of)?;
+        let queue = Arc::make_mut(group.queues.get_mut(&of.filter)?);
+        let result = change(queue, group.tries, &mut group.tally);
+        queue.deal(group.tries);
+        Some(result)
+    }
+
+    /// Filters without a member are forgotten: they would begin at the same place anyway.
+    pub(super) fn rewind(&mut self, stream: &str, name: &str, offset: u64) -> Option<()> {
+        let group = self.streams.get_mut(stream)?.groups.get_mut(name)?;
+        self.last_epoch += 1;
+        (group.epoch, group.start) = (self.last_epoch, Position { offset, ..Position::default() });
+        group.queues.retain(|_, queue| queue.members().len() > 0);
+        for queue in group.queues.values_mut() {
+            Arc::make_mut(queue).restart(group.epoch, group.start);
+        }
+        Some(())
+    }
+
+    pub(super) fn delete(&mut self, stream: &str, name: &str) -> Option<OperationOutcome> {
+        let groups = &mut self.streams.get_mut(stream)?.groups;
+        if groups.get(name)?.is_declared {
+            return Some(OperationOutcome::Stale);
+        }
+        groups.remove(name).map(|_| OperationOutcome::Done)
+    }
+
+    /// The members of this process, and of the node's earlier ones, are gone. No message is to blame.
+    pub(super) fn dismiss(&mut self, node: NodeId, start: u64) {
+        for group in self.streams.values_mut().flat_map(|stream| stream.groups.values_mut()) {
+            for queue in group.queues.values_mut() {
+                let gone = queue.members().filter(|(_, of)| of.0 == node && of.1 <= start);
+                let gone: Vec<MemberId> = gone.map(|(id, _)| id).collect();
+                if !gone.is_empty() {
+                    let queue = Arc::make_mut(queue);
+                    group.tally.redelivered += gone.iter().map(|id| queue.leave(*id)).sum::<u64>();
+                    queue.deal(group.tries);
+                }
+            }
+        }
+    }
+
+    /// The process of each member.
+    pub(in crate::state) fn processes(&self) -> impl Iterator<Item = (NodeId, u64)> {
+        let groups = self.streams.values().flat_map(|stream| stream.groups.values());
+        let queues = groups.flat_map(|group| group.queues.values());
+        queues.flat_map(|queue| queue.members().map(|(_, process)| process))
+    }
+}
+
+impl SessionStore {
+    /// The groups of a stream, by name.
+    #[must_use]
+    pub fn stream_groups(&self, stream: &str) -> Vec<GroupStatus> {
+        let of_stream = self.reading().groups.streams.get(stream).cloned().unwrap_or_default();
+        let Some(bounds) = self.streams().bounds(stream) else { return Vec::new() };
+        of_stream.groups.iter().map(|(name, group)| group.status(name, bounds)).collect()
+    }
+
+    /// What is new for a member behind the lease `after`; `None` if its group is gone.
+    pub(crate) fn standing(&self, of: &Selection, id: MemberId, after: u64) -> Option<Standing> {
+        let bounds = self.streams().bounds(&of.stream)?;
+        let mut reading = self.reading();
+        let group = reading.groups.group(of)?;
+        let queue = group.queues.get(&of.filter);
+        let short =
+            queue.filter(|it| it.next.offset < bounds.end && it.wants_scan(id, bounds.first));
+        Some(Standing {
+            leases: queue.and_then(|queue| queue.leases(id, after)),
+            ack_timeout_millis: group.ack_timeout_millis,
+            scan: short.map(|queue| (queue.epoch, queue.next)),
+        })
+    }
+}

@@ -1,0 +1,255 @@
+//! Messages to `$delayed/…` of QoS 1 and 2, kept until their time has come, and due messages that wait
+//! for a verdict. Pure.
+
+pub(super) mod coverage;
+pub(super) mod validation;
+#[cfg(test)]
+mod validation_test;
+
+use std::sync::Arc;
+
+use broker_admin_api::PersonRequest;
+use serde::{Deserialize, Serialize};
+
+use super::apply::Applying;
+use super::batch::OperationOutcome;
+use super::operation::{DelayForm, DelayLimits, Operation};
+use super::publish::Due;
+use super::store::SessionStore;
+use crate::cluster_state::Feature;
+use crate::person::{has_topic, is_user};
+use crate::router::Message;
+use crate::sorted::Sorted;
+use crate::survey::DelayedKey;
+use crate::types::{ClientId, Millis};
+
+/// Most bytes that wait for a verdict. Further wills are dropped, and delayed messages go on waiting.
+const UNJUDGED_BYTES_MAX: u64 = 256 << 20;
+
+/// What such a message counts beside its own bytes.
+const UNJUDGED_BYTES: u64 = 128;
+
+/// Messages that one batch of an erasure drops.
+const ERASED_AT_ONCE: usize = 2_048;
+
+/// A message that is kept.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct Held {
+    /// Under its real topic.
+    pub(super) message: Arc<Message>,
+    pub(super) client_id: ClientId,
+    pub(super) username: Option<Arc<str>>,
+}
+
+impl Held {
+    pub(super) fn is_of(&self, person: &PersonRequest) -> bool {
+        is_user(person, self.username.as_deref()) || has_topic(person, self.message.topic())
+    }
+
+    fn unjudged_bytes(&self) -> u64 {
+        self.message.bytes() as u64 + UNJUDGED_BYTES
+    }
+}
+
+/// All of them, by their time and in their order.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Delayed {
+    messages: Sorted<(DelayedKey, Arc<Held>)>,
+    bytes: u64,
+    /// By number. A snapshot holds them as delayed messages that are never due.
+    unjudged: Sorted<(u64, Arc<Held>)>,
+    unjudged_bytes: u64,
+    last: u64,
+}
+
+impl Delayed {
+    /// When the first of them is due.
+    pub(super) fn next(&self) -> Option<Millis> {
+        self.messages.first().map(|((at, _), _)| *at).filter(|_| self.takes_unjudged())
+    }
+
+    const fn takes_unjudged(&self) -> bool {
+        self.unjudged_bytes < UNJUDGED_BYTES_MAX
+    }
+
+    /// Messages, and their bytes.
+    pub(super) fn totals(&self) -> (u64, u64) {
+        (self.messages.len() as u64, self.bytes)
+    }
+
+    fn has_room(&self, bytes: u64, limits: DelayLimits) -> bool {
+        // Otherwise due messages would pile up while no verdicts come.
+        ((self.messages.len() + self.unjudged.len()) as u64) < limits.messages_max
+            && (self.bytes + self.unjudged_bytes).saturating_add(bytes) <= limits.bytes_max
+    }
+
+    /// So many messages at most, from `first` on.
+    pub(super) fn starting_at(
+        &self,
+        first: DelayedKey,
+        count: usize,
+    ) -> Vec<(DelayedKey, Arc<Held>)> {
+        let rest = self.messages.behind(&|(key, _)| *key < first).take(count);
+        rest.cloned().collect()
+    }
+
+    fn insert(&mut self, at: Millis, number: u64, held: Arc<Held>) {
+        self.last = self.last.max(number);
+        if at == Millis::NEVER {
+            self.unjudged_bytes += held.unjudged_bytes();
+            self.unjudged.set(&number, held);
+        } else {
+            self.bytes += held.message.bytes() as u64;
+            self.messages.set(&(at, number), held);
+        }
+    }
+
+    fn take_due(&mut self, now: Millis) -> Option<Arc<Held>> {
+        self.next().filter(|at| *at <= now)?;
+        self.take(self.messages.first()?.0)
+    }
+
+    fn take(&mut self, key: DelayedKey) -> Option<Arc<Held>> {
+        let held = self.messages.take(&key)?;
+        self.bytes -= held.message.bytes() as u64;
+        Some(held)
+    }
+
+    pub(super) const fn unjudged(&self) -> &Sorted<(u64, Arc<Held>)> {
+        &self.unjudged
+    }
+
+    /// False if there is no room.
+    pub(super) fn add_unjudged(&mut self, held: Held) -> bool {
+        let has_room = self.takes_unjudged();
+        if has_room {
+            self.insert(Millis::NEVER, self.last + 1, Arc::new(held));
+        }
+        has_room
+    }
+
+    pub(super) fn take_unjudged(&mut self, number: u64) -> Option<Arc<Held>> {
+        let held = self.unjudged.take(&number)?;
+        self.unjudged_bytes -= held.unjudged_bytes();
+        Some(held)
+    }
+
+    /// The messages that a user sent, and those to its topics, which are not due yet.
+    fn keys_of(&self, person: &PersonRequest) -> Vec<DelayedKey> {
+        self.messages.iter().filter(|(_, held)| held.is_of(person)).map(|(key, _)| *key).collect()
+    }
+
+    /// What a snapshot has of them: time, number, message.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (Millis, u64, &Held)> {
+        let unjudged = self.unjudged.iter().map(|(number, held)| (Millis::NEVER, *number, &**held));
+        self.messages.iter().map(|((at, number), held)| (*at, *number, &**held)).chain(unjudged)
+    }
+
+    /// The number of the last one.
+    pub(super) const fn last(&self) -> u64 {
+        self.last
+    }
+
+    /// The opposite of [`Self::iter`].
+    pub(super) fn from_parts(last: u64, parts: Vec<(Millis, u64, Held)>) -> Self {
+        let mut all = Self { last, ..Self::default() };
+        for (at, number, held) in parts {
+            all.insert(at, number, Arc::new(held));
+        }
+        all
+    }
+}
+
+impl SessionStore {
+    /// One delayed message.
+    #[must_use]
+    pub fn delayed_message(&self, key: DelayedKey) -> Option<Arc<Message>> {
+        self.control().delayed.messages.value(&key).map(|held| Arc::clone(&held.message))
+    }
+
+    /// Batches of encoded operations that drop a user's delayed messages, to be proposed before
+    /// [`Operation::Forget`]. It looks at all of them, without a lock.
+    #[must_use]
+    pub fn delayed_erasures(&self, person: &PersonRequest) -> Vec<Vec<u8>> {
+        if !self.has_feature(Feature::SingleRemovals) {
+            return Vec::new();
+        }
+        let encode = |keys: &[DelayedKey]| {
+            let mut batch = Vec::new();
+            for &(due_at, number) in keys {
+                let _ = Operation::DeleteDelayed { due_at, number }.encode(&mut batch);
+            }
+            batch
+        };
+        let delayed = self.control().delayed.clone();
+        delayed.keys_of(person).chunks(ERASED_AT_ONCE).map(encode).collect()
+    }
+
+    /// Whether one more message, of so many bytes, could be kept.
+    pub(crate) fn may_delay(&self, bytes: u64, limits: DelayLimits) -> bool {
+        self.control().delayed.has_room(bytes, limits)
+    }
+}
+
+impl Applying<'_> {
+    pub(super) fn delete_delayed(&mut self, key: DelayedKey) -> OperationOutcome {
+        self.control.delayed.take(key).map_or(OperationOutcome::Stale, |_| OperationOutcome::Done)
+    }
+
+    /// Drops a user's messages. Among very many, [`SessionStore::delayed_erasures`] has found those
+    /// that are not due.
+    pub(super) fn forget_delayed(&mut self, person: &PersonRequest) {
+        let all = &mut self.control.delayed;
+        if all.totals().0 <= self.store.at_once || !self.store.has_feature(Feature::BoundedSearches)
+        {
+            all.keys_of(person).into_iter().for_each(|key| drop(all.take(key)));
+        }
+        for (number, _) in all.unjudged.clone().iter().filter(|(_, held)| held.is_of(person)) {
+            all.take_unjudged(*number);
+        }
+    }
+
+    /// Keeps a message until its time has come.
+    pub(super) fn delay(&mut self, form: DelayForm<'_>) -> OperationOutcome {
+        let DelayForm { publisher, client_id, username, seconds, limits, message } = form;
+        if let Some(outcome) = self.check_publisher(publisher.as_ref()) {
+            return outcome;
+        }
+        let message = Arc::new(message.message());
+        if message.publish().is_none() {
+            return OperationOutcome::Malformed;
+        }
+        if !self.control.delayed.has_room(message.bytes() as u64, limits) {
+            return OperationOutcome::Full;
+        }
+        let client_id = ClientId::new(client_id);
+        let held = Arc::new(Held { message, client_id, username: username.map(Arc::from) });
+        let (at, number) = (self.now.plus_seconds(seconds), self.control.delayed.last + 1);
+        self.control.delayed.insert(at, number, held);
+        self.remember_inbound(publisher);
+        OperationOutcome::Done
+    }
+
+    /// Publishes messages that are due, at most so many and until the work reaches `end`. Gives
+    /// their number.
+    pub(super) fn publish_delayed(&mut self, count_max: u32, end: u64) -> u32 {
+        let mut count = 0;
+        while count < count_max && self.control.work.total < end {
+            let Some(held) = self.control.delayed.take_due(self.now) else { break };
+            count += 1;
+            let Held { message, client_id, username } = Arc::unwrap_or_clone(held);
+            if message.expires_at() <= self.now {
+                self.applied.drops.expired += 1;
+                continue;
+            }
+            let is_admitted = self.context.policy.admits(username.as_deref(), client_id.as_str());
+            if is_admitted.is_err() {
+                self.applied.drops.publish_denied += 1;
+                continue;
+            }
+            let expires_at = message.expires_at();
+            self.publish_due(Due { client_id, username, message, expires_at });
+        }
+        count
+    }
+}

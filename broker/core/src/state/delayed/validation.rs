@@ -1,0 +1,100 @@
+//! Wills and delayed messages that are due, and wait for the verdict of a schema. Pure.
+//!
+//! Applying an entry can't run a schema, because two versions might judge differently. So the state keeps
+//! such a message until a broker proposes the verdict. One entry then removes and publishes it.
+
+use std::sync::Arc;
+use std::task::Waker;
+
+use super::Held;
+use crate::cluster_state::Feature;
+use crate::feed::Stamp;
+use crate::router::Message;
+use crate::state::apply::Applying;
+use crate::state::batch::OperationOutcome;
+use crate::state::form::MessageForm;
+use crate::state::store::{SessionStore, lock};
+use crate::types::Millis;
+
+/// A due message that waits for its verdict.
+#[derive(Debug, Clone)]
+pub struct Unjudged {
+    /// Names it in [`Operation::Judged`](crate::state::Operation::Judged). Numbers rise.
+    pub number: u64,
+    /// Whose it is.
+    pub stamp: Stamp,
+    /// The message. Its publisher had the right when it fell due.
+    pub message: Arc<Message>,
+}
+
+impl SessionStore {
+    /// The oldest messages that wait for a verdict, up to the one that reaches a limit. If there is none,
+    /// `waker` is woken when one comes.
+    #[must_use]
+    pub fn unjudged(
+        &self,
+        now: Millis,
+        (count_max, bytes_max): (usize, usize),
+        waker: &Waker,
+    ) -> Vec<Unjudged> {
+        let (mut control, mut found, mut bytes) = (self.control(), Vec::new(), 0);
+        for &(number, ref held) in control.delayed.unjudged().iter().take(count_max) {
+            let stamp = Stamp::of(now, held.client_id.as_str(), held.username.as_deref());
+            found.push(Unjudged { number, stamp, message: Arc::clone(&held.message) });
+            bytes += held.message.bytes();
+            if bytes >= bytes_max {
+                break;
+            }
+        }
+        control.judge = found.is_empty().then(|| waker.clone());
+        found
+    }
+
+    /// The numbers of the oldest and the newest message that wait for a verdict.
+    #[must_use]
+    pub fn unjudged_numbers(&self) -> Option<(u64, u64)> {
+        let control = self.control();
+        let all = control.delayed.unjudged();
+        Some((all.first()?.0, all.last()?.0))
+    }
+}
+
+impl Applying<'_> {
+    /// Whether a due message on this topic needs a verdict.
+    pub(in crate::state) fn needs_verdict(&mut self, topic: &str) -> bool {
+        if !self.store.has_feature(Feature::Verdicts) {
+            return false;
+        }
+        let mut coverage = lock(&self.store.coverage);
+        if !std::mem::replace(&mut self.knows_coverage, true) {
+            coverage.follow(self.context.policy);
+        }
+        coverage.covers(topic)
+    }
+
+    pub(in crate::state) fn await_verdict(&mut self, held: Held) {
+        if self.control.delayed.add_unjudged(held) {
+            let judge = self.control.judge.take();
+            self.control.woken.extend(judge);
+        } else {
+            self.count_full(1);
+        }
+    }
+
+    pub(in crate::state) fn judged(
+        &mut self,
+        number: u64,
+        is_passed: bool,
+        others: &[MessageForm<'_>],
+    ) -> OperationOutcome {
+        let Some(held) = self.control.delayed.take_unjudged(number) else {
+            return OperationOutcome::Stale;
+        };
+        let original = is_passed.then(|| Message::clone(&held.message));
+        for message in original.into_iter().chain(others.iter().map(MessageForm::message)) {
+            let is_own_topic = message.topic() == held.message.topic();
+            self.publish_as(&held.client_id, held.username.as_deref(), message, is_own_topic);
+        }
+        OperationOutcome::Done
+    }
+}

@@ -1,0 +1,157 @@
+//! Due messages on the topics of schemas.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Wake, Waker};
+
+use broker_policy::records::{Opaque, Owner};
+use broker_policy::{Edit, Policy, Record};
+
+use crate::cluster_state::FEATURE_LEVEL_MAX;
+use crate::codec::packet::Publish;
+use crate::router::Message;
+use crate::state::testing::*;
+use crate::state::*;
+use crate::types::{Millis, QoS};
+
+/// A reader of everything, and a schema with this body.
+fn machine(body: &str) -> Machine {
+    let mut machine = Machine::new();
+    machine.store.set_feature_level(FEATURE_LEVEL_MAX);
+    let reader = session("reader", machine.attach("reader"));
+    machine.subscribe(reader, "#", QoS::AtLeastOnce);
+    put_schema(&mut machine, body);
+    machine
+}
+
+const CHECKED: &str = r#"{"name": "s", "topics": ["checked/+"], "of_a_later_version": 1}"#;
+
+fn put_schema(machine: &mut Machine, body: &str) {
+    let record = Opaque { kind: "schema".into(), name: "s".into(), body: body.into() };
+    let edit = Edit::new(Owner::Operator).put(Record::Other(record));
+    machine.policy = machine.policy.edited(&edit).unwrap();
+}
+
+/// A device with a will on this topic loses its connection.
+fn die(machine: &mut Machine, topic: &str, payload: &str) -> SessionBatchResult {
+    let message = message(topic, payload, QoS::AtLeastOnce);
+    let message = MessageForm::of(&message);
+    let will = WillForm { message, message_expiry_seconds: None, delay_seconds: 0 };
+    let device = session("device", machine.attach_with("device", false, Some(will)).0);
+    machine.run(&[detach(device, 0)])
+}
+
+fn delay(machine: &mut Machine, topic: &str) -> OperationOutcome {
+    let message = message(topic, "delayed", QoS::AtLeastOnce);
+    machine.one(Operation::Delay(DelayForm {
+        publisher: None,
+        client_id: "device",
+        username: None,
+        seconds: 1,
+        limits: DelayLimits { messages_max: 1, bytes_max: 9_999 },
+        message: MessageForm::of(&message),
+    }))
+}
+
+fn waiting(machine: &Machine) -> Vec<Unjudged> {
+    machine.store.unjudged(machine.now, (usize::MAX, usize::MAX), Waker::noop())
+}
+
+const fn passed(number: u64) -> Operation<'static> {
+    Operation::Judged { number, is_passed: true, others: Vec::new() }
+}
+
+#[test]
+fn a_will_on_a_topic_of_a_schema_reaches_nobody_before_its_verdict_and_then_once() {
+    let mut machine = machine(CHECKED);
+    assert_eq!(die(&mut machine, "checked/a", "held").live, []);
+    assert_eq!(die(&mut machine, "free/a", "free").live.len(), 1);
+    machine.restore();
+    assert_eq!(machine.payloads("reader"), ["free"]);
+    let [Unjudged { number, stamp, .. }] = &waiting(&machine)[..] else { panic!() };
+    assert_eq!(stamp.client_id, "device");
+    assert_eq!(machine.store.totals().delayed_messages, 0);
+    let result = machine.run(&[passed(*number), passed(*number)]);
+    assert_eq!(result.outcomes, [OperationOutcome::Done, OperationOutcome::Stale]);
+    assert_eq!((result.live.len(), machine.store.unjudged_numbers()), (1, None));
+    assert_eq!(machine.payloads("reader"), ["free", "held"]);
+}
+
+#[test]
+fn a_verdict_drops_a_due_message_or_publishes_another_in_its_place() {
+    let mut machine = machine(CHECKED);
+    for payload in ["refused", "diverted"] {
+        die(&mut machine, "checked/a", payload);
+    }
+    let (first, last) = machine.store.unjudged_numbers().unwrap();
+    let other = message("checked/b", "other", QoS::AtLeastOnce);
+    machine.run(&[
+        Operation::Judged { number: first, is_passed: false, others: Vec::new() },
+        Operation::Judged { number: last, is_passed: false, others: vec![MessageForm::of(&other)] },
+    ]);
+    assert_eq!(machine.payloads("reader"), ["other"]);
+    assert!(waiting(&machine).is_empty());
+}
+
+#[test]
+fn what_a_verdict_retains_elsewhere_needs_no_right_of_its_publisher() {
+    let mut machine = machine(CHECKED);
+    die(&mut machine, "checked/a", "gone");
+    let (number, _) = machine.store.unjudged_numbers().unwrap();
+    let made = ["checked/a", "moved"].map(|topic| {
+        let plain = message(topic, "new", QoS::AtLeastOnce);
+        Message::new(&Publish { retain: true, ..plain.publish().unwrap() }, Millis::NEVER).unwrap()
+    });
+    let others = made.iter().map(MessageForm::of).collect();
+    machine.one(Operation::Judged { number, is_passed: false, others });
+    let kept = machine.retained.iter().filter_map(|change| change.message.as_ref());
+    let withheld: Vec<_> = kept.map(|it| it.has_outlived_right(&Policy::default())).collect();
+    assert_eq!(withheld, [true, false]);
+}
+
+#[test]
+fn a_delayed_message_waits_for_a_schema_that_came_after_it_and_keeps_its_room() {
+    struct Flag(AtomicBool);
+    impl Wake for Flag {
+        fn wake(self: Arc<Self>) {
+            self.0.store(true, Ordering::Relaxed);
+        }
+    }
+    let mut machine = machine(CHECKED);
+    die(&mut machine, "late/a", "before");
+    assert_eq!(delay(&mut machine, "late/a"), OperationOutcome::Done);
+    put_schema(&mut machine, r#"{"name": "s", "topics": ["late/#"]}"#);
+    let flag = Arc::new(Flag(false.into()));
+    assert!(machine.store.unjudged(machine.now, (1, 1), &Arc::clone(&flag).into()).is_empty());
+    machine.now = machine.now.plus_seconds(1);
+    machine.one(Operation::Expire { sessions_max: 9 });
+    assert!(flag.0.load(Ordering::Relaxed), "the judge is woken");
+    assert_eq!(delay(&mut machine, "late/a"), OperationOutcome::Full);
+    die(&mut machine, "checked/a", "no longer checked");
+    assert_eq!(machine.payloads("reader"), ["before", "no longer checked"]);
+    assert_eq!(waiting(&machine).len(), 1);
+}
+
+#[test]
+fn an_unreadable_schema_holds_all_topics_and_none_is_held_below_its_feature_level() {
+    for body in [r#"{"name": "s", "topics": 1}"#, r#"{"name": "s", "topics": ["a/#/b"]}"#] {
+        let mut machine = machine(body);
+        die(&mut machine, "any", "held");
+        die(&mut machine, "$sparkplug/certificates/a", "held");
+        machine.store.set_feature_level(5);
+        die(&mut machine, "any", "as older brokers do");
+        assert_eq!(machine.payloads("reader"), ["as older brokers do"]);
+        assert_eq!(waiting(&machine).len(), 2);
+    }
+}
+
+#[test]
+fn forgetting_a_user_drops_the_messages_that_wait_for_a_verdict() {
+    let mut machine = machine(CHECKED);
+    for topic in ["checked/ann", "checked/bob"] {
+        die(&mut machine, topic, "x");
+    }
+    machine.one(Operation::Forget { username: "ann", topics: vec!["checked/ann"] });
+    let topics: Vec<_> = waiting(&machine).iter().map(|it| it.message.topic().to_owned()).collect();
+    assert_eq!(topics, ["checked/bob"]);
+}

@@ -1,0 +1,60 @@
+//! What is due, by the clock of whoever proposes to look: broadcasts, sweeps, delayed wills and
+//! messages, Session Expiry, and the retention of streams.
+
+use super::apply::Applying;
+use super::batch::OperationOutcome;
+use super::sessions::leave::take_will;
+use super::sessions::record::SPAN_MAX;
+use super::{Loss, SHARDS};
+use crate::cluster_state::Feature;
+use crate::types::Millis;
+
+impl Applying<'_> {
+    pub(super) fn expire(&mut self, sessions_max: u32) -> OperationOutcome {
+        self.store.streams().trim(self.now);
+        let has_both = !self.control.broadcasts.is_empty() && !self.control.sweeps.is_empty();
+        let share = self.store.slice() / (1 + u64::from(has_both));
+        self.spread(share);
+        self.sweep(share);
+        self.control.keys.expire(self.now, super::keys::REMOVED_BY_EXPIRE);
+        let end = match self.store.has_feature(Feature::Sweeps) {
+            true => self.control.work.total + self.store.slice() / 2,
+            false => u64::MAX,
+        };
+        let mut left = sessions_max - self.publish_delayed(sessions_max, end);
+        for number in 0..SHARDS {
+            while left > 0 && self.control.work.total < end {
+                let due = self.store.shard_at(number).due(self.now);
+                let Some(key) = due else { break };
+                left -= 1;
+                self.end_if_doomed(key.as_str());
+                let (now, mut will, mut is_over) = (self.now, None, false);
+                self.store.shard_at(number).change(key.as_str(), |record| {
+                    if record.will_at <= now {
+                        record.will_at = Millis::NEVER;
+                        will = take_will(record);
+                    }
+                    is_over = record.expires_at <= now;
+                    if is_over && !record.is_remnant() {
+                        self.control.totals.expired += 1;
+                        // Messages of groups go to other members.
+                        let own = record
+                            .queue
+                            .iter()
+                            .take(SPAN_MAX)
+                            .filter(|entry| entry.share().is_none());
+                        let messages = own.filter_map(|entry| entry.message());
+                        self.applied.note_undelivered(now, record, messages, Loss::Expired);
+                    }
+                });
+                if let Some(will) = will {
+                    self.publish_will(will);
+                }
+                if is_over {
+                    self.end_session(key.as_str());
+                }
+            }
+        }
+        OperationOutcome::Done
+    }
+}

@@ -1,0 +1,151 @@
+//! Applies operations to feeds. Deterministic: it never reads a stored message.
+
+use std::task::Waker;
+
+use crate::feed::{FeedSpec, Stamp};
+use crate::state::apply::Applying;
+use crate::state::feeds::queue::{Feed, Member};
+use crate::state::feeds::{FeedOperation, envelope};
+use crate::state::{BatchOrigin, MessageForm, OperationOutcome, SessionHolder};
+
+impl Applying<'_> {
+    pub(in crate::state) fn change_feeds(
+        &mut self,
+        operation: FeedOperation<'_>,
+    ) -> OperationOutcome {
+        match operation {
+            FeedOperation::Declare { serial, feeds } => self.declare(serial, feeds),
+            FeedOperation::Fill { feed, fill } => self.fill_feed(feed, *fill),
+            FeedOperation::Join { feed } => self.join(feed),
+            FeedOperation::Leave { feed, attachment } => self.with_feed(feed, |feed, woken| {
+                feed.dismiss(|member| member.attachment == attachment, woken);
+            }),
+            FeedOperation::Remove { feed, numbers } => self.with_feed(feed, |feed, _| {
+                numbers.iter().for_each(|number| feed.remove(*number));
+            }),
+            FeedOperation::Offer { stamp, message } => {
+                let Some(topic) = message.topic() else { return OperationOutcome::Malformed };
+                self.offer(topic, message, stamp);
+                OperationOutcome::Done
+            }
+            FeedOperation::Publish { feed: Some(feed), stamp, message } => {
+                self.put(feed, message, stamp.into_owned())
+            }
+            FeedOperation::Publish { feed: None, stamp, message } => {
+                self.publish_for_member(message, stamp.into_owned())
+            }
+            FeedOperation::Retained { feed, message } => {
+                if self.context.is_retained.is_some_and(|holds| !holds(&message.message())) {
+                    return OperationOutcome::Done;
+                }
+                self.put(feed, message, Stamp::of(self.now, "", None))
+            }
+            FeedOperation::RetainedDone { feed, filter } => {
+                self.with_feed(feed, |feed, _| feed.head.new_filters.retain(|new| new != filter))
+            }
+        }
+    }
+
+    /// Gives a message to the streams and feeds that match its topic. False if none keeps it.
+    pub(in crate::state) fn offer(
+        &mut self,
+        topic: &str,
+        message: MessageForm<'_>,
+        mut stamp: Stamp,
+    ) -> bool {
+        let is_stored = self.append(topic, message, &mut stamp);
+        let mut positions = Vec::new();
+        self.store.feeds().for_each_match(topic, |position| positions.push(*position));
+        positions.sort_unstable();
+        positions.dedup();
+        if let Some(own) = &stamp.feed {
+            let state = self.store.feeds().state();
+            let own = state.position(own).filter(|own| state.feeds[*own].head.spec.skips_own);
+            positions.retain(|position| Some(*position) != own);
+        }
+        (!positions.is_empty() && self.enqueue(&positions, message, stamp)) || is_stored
+    }
+
+    /// Ends the memberships of processes that have gone.
+    pub(in crate::state) fn dismiss_members(&mut self, is_gone: impl Fn(&SessionHolder) -> bool) {
+        let is_gone = |&Member { node, start, .. }: &Member| {
+            is_gone(&SessionHolder { node, start, worker: 0 })
+        };
+        for feed in &mut self.store.feeds().state().feeds {
+            feed.dismiss(is_gone, &mut self.control.woken);
+        }
+    }
+
+    fn declare(&mut self, serial: u64, mut specs: Vec<FeedSpec>) -> OperationOutcome {
+        let mut state = self.store.feeds().state();
+        if serial < state.serial {
+            return OperationOutcome::Done;
+        }
+        state.serial = serial;
+        if state.site == 0 {
+            state.site = self.origin.node.0;
+        }
+        specs.sort_by(|a, b| a.name.cmp(&b.name));
+        specs.dedup_by(|a, b| a.name == b.name);
+        self.control.woken.extend(state.feeds.iter_mut().flat_map(Feed::take_wakers));
+        let is_declared = |feed: &Feed| {
+            specs.binary_search_by(|spec| spec.name.cmp(&feed.head.spec.name)).is_ok()
+        };
+        state.feeds.retain(is_declared);
+        for (position, spec) in specs.into_iter().enumerate() {
+            if state.position(&spec.name).is_none() {
+                state.feeds.insert(position, Feed::default());
+            }
+            state.feeds[position].redeclare(spec);
+        }
+        self.store.feeds().index(&state);
+        OperationOutcome::Done
+    }
+
+    fn join(&mut self, name: &str) -> OperationOutcome {
+        let mut state = self.store.feeds().state();
+        let Some(feed) = state.get_mut(name) else { return OperationOutcome::NoFeed };
+        self.control.attachments += 1;
+        let (BatchOrigin { node, start, .. }, attachment) = (self.origin, self.control.attachments);
+        feed.dismiss(|member| member.node == node, &mut self.control.woken);
+        feed.head.members.push(Member { attachment, node, start, waker: None });
+        OperationOutcome::Attached { attachment, session_present: true }
+    }
+
+    fn with_feed(
+        &mut self,
+        name: &str,
+        change: impl FnOnce(&mut Feed, &mut Vec<Waker>),
+    ) -> OperationOutcome {
+        let mut state = self.store.feeds().state();
+        let Some(feed) = state.get_mut(name) else { return OperationOutcome::NoFeed };
+        change(feed, &mut self.control.woken);
+        OperationOutcome::Done
+    }
+
+    fn put(&mut self, name: &str, message: MessageForm<'_>, stamp: Stamp) -> OperationOutcome {
+        let position = self.store.feeds().state().position(name);
+        match position {
+            None => OperationOutcome::NoFeed,
+            Some(_) if message.topic().is_none() => OperationOutcome::Malformed,
+            Some(position) if self.enqueue(&[position], message, stamp) => OperationOutcome::Done,
+            Some(_) => OperationOutcome::Full,
+        }
+    }
+
+    /// Numbers a message, and stores it once for all these feeds. False if none keeps it.
+    fn enqueue(&mut self, positions: &[usize], message: MessageForm<'_>, mut stamp: Stamp) -> bool {
+        let mut state = self.store.feeds().state();
+        let (number, node) = (state.next_number(self.now), self.origin.node);
+        if stamp.id == 0 {
+            (stamp.id, stamp.node) = (number, node);
+        }
+        let Some(sealed) = envelope::seal(&stamp, message) else { return false };
+        let stored = self.store.messages().keep(sealed.into());
+        let mut is_kept = false;
+        for &position in positions {
+            is_kept |= state.feeds[position].push(number, node, &stored, &mut self.control.woken);
+        }
+        is_kept
+    }
+}

@@ -1,0 +1,227 @@
+//! The queues of rules and bridges. Pure; members and workers read them while the cluster thread
+//! writes.
+//!
+//! A feed is a durable session that all brokers share. Its messages use the log, files and snapshots
+//! of the clients' sessions, but count against its own limits only. See ADR 14.
+
+mod apply;
+#[cfg(test)]
+mod apply_test;
+mod backfill;
+pub(crate) mod envelope;
+mod operation;
+pub(crate) mod queue;
+mod read;
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::task::Waker;
+
+pub use operation::{FeedFill, FeedOperation};
+pub(crate) use queue::{Feed, Head};
+pub use read::{FeedCursor, Standing};
+
+use crate::feed::{EVENTS_PREFIX, FeedLag, FeedSpec, Stamp};
+use crate::router::Message;
+use crate::state::MessageForm;
+use crate::state::store::lock;
+use crate::topic::FilterTrie;
+use crate::types::{Millis, NodeId};
+
+/// Messages are numbered from the time in microseconds. So a cluster that starts again from a backup
+/// or from nothing reuses no number.
+pub(crate) const NUMBERS_PER_MILLI: u64 = 1_000;
+
+/// The replicated part of all feeds.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct FeedsState {
+    /// The serial of the records that the feeds were declared from.
+    pub(crate) serial: u64,
+    /// See [`FeedStore::site`].
+    pub(crate) site: u64,
+    /// The number of the latest message.
+    pub(crate) last_number: u64,
+    /// Sorted by name.
+    pub(crate) feeds: Vec<Feed>,
+}
+
+impl FeedsState {
+    /// `None` unless the names are distinct and sorted.
+    pub(crate) fn checked(self) -> Option<Self> {
+        self.feeds.is_sorted_by(|a, b| a.head.spec.name < b.head.spec.name).then_some(self)
+    }
+
+    /// The number of a new message of a feed or a stream.
+    pub(crate) fn next_number(&mut self, now: Millis) -> u64 {
+        let by_time = now.0.saturating_mul(NUMBERS_PER_MILLI);
+        self.last_number = by_time.max(self.last_number.saturating_add(1));
+        self.last_number
+    }
+
+    pub(crate) fn position(&self, name: &str) -> Option<usize> {
+        self.feeds.binary_search_by(|feed| feed.head.spec.name.as_str().cmp(name)).ok()
+    }
+
+    pub(crate) fn get_mut(&mut self, name: &str) -> Option<&mut Feed> {
+        self.position(name).map(|position| &mut self.feeds[position])
+    }
+}
+
+/// All feeds as of the last applied log entry.
+#[derive(Debug, Default)]
+pub struct FeedStore {
+    state: Mutex<FeedsState>,
+    /// It has a lock of its own, so that workers don't wait for the queues.
+    index: RwLock<FeedIndex>,
+    version: AtomicU64,
+}
+
+#[derive(Debug, Default)]
+struct FeedIndex {
+    /// Positions in [`FeedsState::feeds`]; `None` without feeds.
+    filters: Option<FilterTrie<usize>>,
+    /// The name at each position.
+    names: Vec<String>,
+    /// The filters of streams, whose messages enter the log as those of feeds do.
+    streams: Option<Arc<FilterTrie<usize>>>,
+    changes: u64,
+}
+
+impl FeedStore {
+    /// 0 without feeds and streams. Otherwise it differs after each change of their filters.
+    #[inline]
+    #[must_use]
+    pub fn version(&self) -> u64 {
+        self.version.load(Ordering::Acquire)
+    }
+
+    /// Whether a filter of any feed or stream matches the topic.
+    #[must_use]
+    pub fn want(&self, topic: &str) -> bool {
+        let mut is_wanted = false;
+        self.for_each_match(topic, |_| is_wanted = true);
+        is_wanted || self.is_streamed(topic)
+    }
+
+    /// Whether a filter of any stream matches the topic.
+    pub(crate) fn is_streamed(&self, topic: &str) -> bool {
+        let mut is_wanted = false;
+        if self.version() != 0
+            && let Some(filters) =
+                &self.index.read().unwrap_or_else(PoisonError::into_inner).streams
+        {
+            filters.for_each_match(topic, |_| is_wanted = true);
+        }
+        is_wanted
+    }
+
+    /// The feeds that want a client's message, and whether each has room for it. Nothing is queued.
+    #[must_use]
+    pub fn try_offer(&self, stamp: &Stamp, message: &Message) -> BTreeMap<String, bool> {
+        let (topic, mut positions) = (message.topic(), Vec::new());
+        if !topic.starts_with(EVENTS_PREFIX) {
+            self.for_each_match(topic, |position| positions.push(*position));
+        }
+        let sealed = envelope::seal(stamp, MessageForm::of(message));
+        let (bytes, state) = (sealed.map_or(0, |sealed| sealed.bytes() as u64), self.state());
+        let feeds = positions.into_iter().filter_map(|position| state.feeds.get(position));
+        feeds.map(|feed| (feed.head.spec.name.clone(), feed.takes(bytes))).collect()
+    }
+
+    /// How many feeds whose names start with `prefix` have a filter that matches the topic.
+    #[must_use]
+    pub fn count_wanting(&self, prefix: &str, topic: &str) -> usize {
+        let index = self.index.read().unwrap_or_else(PoisonError::into_inner);
+        let mut positions = Vec::new();
+        if let Some(filters) = &index.filters {
+            filters.for_each_match(topic, |position| positions.push(*position));
+        }
+        positions.sort_unstable();
+        positions.dedup();
+        positions.into_iter().filter(|position| index.names[*position].starts_with(prefix)).count()
+    }
+
+    /// A random number that tells this cluster from others in a ring of bridges. It is the identifier
+    /// of the node that declared the first feed, and 0 before that.
+    #[must_use]
+    pub fn site(&self) -> u64 {
+        self.state().site
+    }
+
+    /// The declared feeds, sorted by name.
+    #[must_use]
+    pub fn specs(&self) -> Vec<FeedSpec> {
+        self.state().feeds.iter().map(|feed| feed.head.spec.clone()).collect()
+    }
+
+    /// How far a feed is behind; `None` if it does not exist.
+    #[must_use]
+    pub fn lag(&self, name: &str) -> Option<FeedLag> {
+        self.state().get_mut(name).map(|feed| FeedLag {
+            messages: feed.items.len() as u64,
+            bytes: feed.bytes,
+            oldest: feed.oldest().map(|number| Millis(number / NUMBERS_PER_MILLI)),
+            dropped: feed.head.dropped,
+        })
+    }
+
+    /// Messages in all feeds, and their bytes. A message counts in each of its feeds.
+    #[must_use]
+    pub fn totals(&self) -> (u64, u64) {
+        self.state().feeds.iter().fold((0, 0), |(messages, bytes), feed| {
+            (messages + feed.items.len() as u64, bytes + feed.bytes)
+        })
+    }
+
+    /// The process of each member.
+    pub(crate) fn processes(&self) -> Vec<(NodeId, u64)> {
+        let state = self.state();
+        let members = state.feeds.iter().flat_map(|feed| &feed.head.members);
+        members.map(|member| (member.node, member.start)).collect()
+    }
+
+    pub(crate) fn state(&self) -> MutexGuard<'_, FeedsState> {
+        lock(&self.state)
+    }
+
+    /// Replaces everything by a snapshot's.
+    pub(crate) fn replace(&self, state: FeedsState) -> FeedsState {
+        self.index(&state);
+        let mut earlier = std::mem::replace(&mut *self.state(), state);
+        earlier.feeds.iter_mut().flat_map(Feed::take_wakers).for_each(Waker::wake);
+        earlier
+    }
+
+    pub(crate) fn index(&self, state: &FeedsState) {
+        let mut filters = None;
+        for (position, feed) in state.feeds.iter().enumerate() {
+            let filters = filters.get_or_insert_with(FilterTrie::new);
+            feed.head.spec.filters.iter().for_each(|filter| filters.insert(filter, position));
+        }
+        let names = state.feeds.iter().map(|feed| feed.head.spec.name.clone()).collect();
+        self.change_index(|index| (index.filters, index.names) = (filters, names));
+    }
+
+    pub(crate) fn index_streams(&self, filters: Option<Arc<FilterTrie<usize>>>) {
+        self.change_index(|index| index.streams = filters);
+    }
+
+    fn change_index(&self, change: impl FnOnce(&mut FeedIndex)) {
+        let mut index = self.index.write().unwrap_or_else(PoisonError::into_inner);
+        change(&mut index);
+        index.changes += 1;
+        let is_empty = index.names.is_empty() && index.streams.is_none();
+        let version = if is_empty { 0 } else { index.changes };
+        self.version.store(version, Ordering::Release);
+    }
+
+    pub(crate) fn for_each_match(&self, topic: &str, visit: impl FnMut(&usize)) {
+        if self.version() != 0
+            && let Some(filters) =
+                &self.index.read().unwrap_or_else(PoisonError::into_inner).filters
+        {
+            filters.for_each_match(topic, visit);
+        }
+    }
+}

@@ -1,0 +1,208 @@
+//! Reads feeds: for members, for administrators, and for the search for a user's data. Pure.
+//!
+//! Messages are chosen under the lock, and loaded from their files without it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::task::Waker;
+
+use broker_admin_api::{MessagePlace, PersonRequest, PersonStep};
+
+use super::{FeedOperation, FeedStore, envelope};
+use crate::feed::{FeedPlace, Queued};
+use crate::person::{STEP_WORK, has_topic};
+use crate::state::{Operation, QueueSearch, SHARDS};
+use crate::stored::{MessageLost, StoredMessage};
+
+/// Messages that a member looks at before it releases the lock for a moment.
+const SCAN_MAX: usize = 4_096;
+
+/// A look into a queue stops at the message that reaches this size.
+const PEEK_BYTES: usize = 4 << 20;
+
+/// A member's place in its feed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Standing {
+    /// It has all messages that no other member has.
+    First,
+    /// Another member joined earlier.
+    Later,
+    /// It is a member no longer.
+    Gone,
+}
+
+/// How far a member has read.
+#[derive(Debug, Default)]
+pub struct FeedCursor {
+    /// The last number that it looked at, since the feed had this count of moves.
+    after: u64,
+    moves: u64,
+    /// The last number that it read in each lane. Lanes move as a whole.
+    read: BTreeMap<u64, u64>,
+}
+
+/// The messages of one read.
+struct Chosen {
+    messages: Vec<(u64, StoredMessage)>,
+    count_max: usize,
+    bytes_left: usize,
+}
+
+impl Chosen {
+    const fn new(count_max: usize, bytes_max: usize) -> Self {
+        Self { messages: Vec::new(), count_max, bytes_left: bytes_max }
+    }
+
+    /// Adds a message. Returns whether another one fits.
+    fn push(&mut self, number: u64, message: &StoredMessage) -> bool {
+        self.messages.push((number, message.clone()));
+        self.bytes_left = self.bytes_left.saturating_sub(message.bytes());
+        self.messages.len() < self.count_max && self.bytes_left > 0
+    }
+
+    fn load(self) -> Result<Vec<Queued>, MessageLost> {
+        self.messages.iter().map(|(number, stored)| envelope::open(*number, stored)).collect()
+    }
+}
+
+impl FeedStore {
+    /// A member's place. `waker` is woken once, when that may have changed or a message has come.
+    #[must_use]
+    pub fn watch(&self, name: &str, attachment: u64, waker: &Waker) -> Standing {
+        let mut state = self.state();
+        let members = state.get_mut(name).into_iter().flat_map(|feed| &mut feed.head.members);
+        let found = members.enumerate().find(|(_, member)| member.attachment == attachment);
+        let Some((position, member)) = found else { return Standing::Gone };
+        member.waker = Some(waker.clone());
+        if position == 0 { Standing::First } else { Standing::Later }
+    }
+
+    /// A member's unread messages, oldest first. It stops at the message that reaches a limit.
+    ///
+    /// # Errors
+    /// A message can't be read from its file.
+    pub fn read(
+        &self,
+        name: &str,
+        attachment: u64,
+        cursor: &mut FeedCursor,
+        count_max: usize,
+        bytes_max: usize,
+    ) -> Result<Vec<Queued>, MessageLost> {
+        let mut chosen = Chosen::new(count_max, bytes_max);
+        while self.scan(name, attachment, cursor, &mut chosen) {}
+        chosen.load()
+    }
+
+    /// A member's first message with a number above `after`, whether it has read it or not.
+    ///
+    /// # Errors
+    /// The message can't be read from its file.
+    pub fn next_after(
+        &self,
+        name: &str,
+        attachment: u64,
+        after: u64,
+    ) -> Result<Option<Queued>, MessageLost> {
+        let moves = self.state().get_mut(name).map_or(0, |feed| feed.head.moves);
+        let cursor = &mut FeedCursor { after, moves, read: BTreeMap::new() };
+        let found = self.read(name, attachment, cursor, 1, usize::MAX)?.pop();
+        Ok(found.filter(|queued| queued.number > after))
+    }
+
+    /// Looks at a part of the queue. Returns whether to go on.
+    fn scan(
+        &self,
+        name: &str,
+        attachment: u64,
+        cursor: &mut FeedCursor,
+        into: &mut Chosen,
+    ) -> bool {
+        let mut state = self.state();
+        let Some(feed) = state.get_mut(name) else { return false };
+        let position = feed.head.members.iter().position(|one| one.attachment == attachment);
+        if cursor.moves != feed.head.moves {
+            if !into.messages.is_empty() {
+                return false;
+            }
+            (cursor.after, cursor.moves) = (0, feed.head.moves);
+            let oldest = feed.oldest().unwrap_or(u64::MAX);
+            cursor.read.retain(|_, last| *last >= oldest);
+        }
+        let mut unseen = feed.after(cursor.after);
+        for item in unseen.by_ref().take(SCAN_MAX) {
+            let number = item.number;
+            cursor.after = number;
+            let is_own = Some(feed.owner(item.lane)) == position;
+            if is_own && cursor.read.get(&item.lane).is_none_or(|last| *last < number) {
+                cursor.read.insert(item.lane, number);
+                if !into.push(number, &item.message) {
+                    return false;
+                }
+            }
+        }
+        unseen.next().is_some()
+    }
+
+    /// The oldest messages with a number above `after`, up to about 4 MiB. They stay in the queue.
+    ///
+    /// # Errors
+    /// A message can't be read from its file.
+    pub fn peek(
+        &self,
+        name: &str,
+        after: u64,
+        count_max: usize,
+    ) -> Result<Vec<Queued>, MessageLost> {
+        let mut chosen = Chosen::new(count_max, PEEK_BYTES);
+        if let Some(feed) = self.state().get_mut(name) {
+            for item in feed.after(after).take(count_max) {
+                if !chosen.push(item.number, &item.message) {
+                    break;
+                }
+            }
+        }
+        chosen.load()
+    }
+
+    /// How far the feed has been filled from a stream.
+    #[must_use]
+    pub fn place(&self, name: &str) -> Option<FeedPlace> {
+        self.state().get_mut(name)?.place.clone()
+    }
+
+    /// The filters that still wait for their retained messages.
+    #[must_use]
+    pub fn new_filters(&self, name: &str) -> Vec<String> {
+        self.state().get_mut(name).map(|feed| feed.head.new_filters.clone()).unwrap_or_default()
+    }
+
+    /// One step of the search for messages from a user or to its topics. It follows the last shard.
+    pub(crate) fn search(
+        &self,
+        person: &PersonRequest,
+        feed: &str,
+        after: u64,
+    ) -> Result<QueueSearch, MessageLost> {
+        let waiting = self.peek(feed, after, STEP_WORK)?;
+        let next = waiting.last().map(|last| (feed.to_owned(), last.number)).or_else(|| {
+            let state = self.state();
+            let mut names = state.feeds.iter().map(|feed| &feed.head.spec.name);
+            names.find(|name| name.as_str() > feed).map(|name| (name.clone(), 0))
+        });
+        let next = next.map(|(feed, after)| PersonStep::Queues(SHARDS, feed, after));
+        let (mut search, mut numbers) = (QueueSearch { next, ..Default::default() }, Vec::new());
+        for Queued { number, stamp, message } in waiting {
+            let is_own = stamp.username.as_ref() == Some(&person.username);
+            if is_own || has_topic(person, message.topic()) {
+                numbers.push(number);
+                search.found.push((MessagePlace::QueuedForOthers, Arc::new(message)));
+            }
+        }
+        if !numbers.is_empty() {
+            let removal = FeedOperation::Remove { feed, numbers: numbers.into() };
+            let _ = Operation::Feed(removal).encode(&mut search.withdrawals);
+        }
+        Ok(search)
+    }
+}

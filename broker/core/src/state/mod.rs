@@ -1,0 +1,117 @@
+//! The replicated state that Raft log entries change through [`Operation`]s. The cluster thread applies
+//! them while workers read. Deterministic: no clock, no randomness, no order that depends on a hash.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `sessions` | durable sessions, with their subscriptions and queues |
+//! | [`feeds`] | the queues of rules and bridges |
+//! | [`streams`] | the messages of streams |
+//! | `consumer_groups` | the positions of consumer groups and durable sessions in streams |
+//! | `wills` | the wills of in-memory sessions |
+//! | `delayed` | delayed messages, and due messages that await validation |
+//!
+//! The other modules span these parts. `cluster_state` adds the records and the retained messages.
+
+mod applied;
+mod apply;
+mod batch;
+mod consumer_groups;
+mod control;
+mod delayed;
+mod expire;
+pub mod feeds;
+mod form;
+mod install;
+mod keys;
+mod operation;
+mod person;
+mod publish;
+mod sessions;
+mod snapshot;
+pub(crate) mod store;
+pub mod streams;
+mod undelivered;
+mod wills;
+mod work;
+
+#[cfg(test)]
+mod property_test;
+#[cfg(test)]
+mod testing;
+
+pub use applied::{ApplyContext, Drops, LiveAudience, LiveMessage, Ready, SessionBatchResult};
+pub use batch::{BatchOrigin, OperationOutcome, SessionBatch, SessionLimits};
+pub(crate) use consumer_groups::{GROUP_LIMITS, Job, SUPPLY};
+pub use consumer_groups::{
+    GroupStatus, LeaseEnd, MemberId, Position, ReaderState, ReadingOperation, Report, Scan,
+    Selection,
+};
+pub use control::{AwayTotals, SessionTotals};
+pub use delayed::validation::Unjudged;
+pub use form::{MessageForm, WillForm};
+pub(crate) use install::PreparedSessions;
+pub use keys::{IdempotencyKey, KeyOutcome, KeyedForm};
+pub use operation::{
+    AttachForm, DelayForm, DelayLimits, GroupForm, Operation, Pick, PublisherForm, SessionRef,
+    StampedForm,
+};
+pub use person::QueueSearch;
+pub use sessions::ages::{OldestQueued, QueueAges};
+pub use sessions::broadcast::SESSIONS_AT_ONCE;
+pub use sessions::index::{DurableGroup, DurableRoute};
+pub(crate) use sessions::inspect::StoredQueue;
+pub use sessions::record::Outbound;
+pub use sessions::totals::ShardTotals;
+pub use snapshot::{PlainSession, SessionsSnapshot};
+pub use store::{SessionStore, SessionView};
+pub use undelivered::{Loss, UNDELIVERED_TOPIC, Undelivered};
+pub use wills::{KeepForm, WillKeeping, WillOperation};
+pub use work::{Aftermath, Garbage};
+
+use crate::types::ClientId;
+
+/// Shards that durable state is cut into; fixed for ever, as the log and snapshots rely on it.
+pub const SHARDS: usize = 16;
+
+/// All shards, as a set of bits.
+pub const ALL_SHARDS: u16 = u16::MAX;
+
+/// The shard of a session: FNV-1a of its Client Identifier.
+#[must_use]
+pub fn shard_of(client_id: &str) -> usize {
+    let fold = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
+    let hash = client_id.as_bytes().iter().fold(0xcbf2_9ce4_8422_2325, fold);
+    (hash % SHARDS as u64) as usize
+}
+
+/// Where a session's client is connected.
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize,
+)]
+pub struct SessionHolder {
+    /// The broker.
+    pub node: crate::types::NodeId,
+    /// When that broker's process started: one that starts anew has none of its connections.
+    pub start: u64,
+    /// The worker in it.
+    pub worker: u8,
+}
+
+/// The Packet Identifier of a session's message. The same at each delivery of it, by whatever
+/// broker: what a client has received of QoS 2 is known by it. [MQTT-4.4.0-1]
+#[must_use]
+pub fn packet_id_of(seq: u64) -> crate::types::PacketId {
+    let value = (seq.wrapping_sub(1) % u64::from(u16::MAX)) as u16 + 1;
+    crate::types::PacketId::new(value).unwrap_or(crate::types::PacketId::MIN)
+}
+
+/// The latest message up to `last` that has this Packet Identifier.
+#[must_use]
+pub fn seq_of(packet_id: crate::types::PacketId, last: u64) -> Option<u64> {
+    let ids = u64::from(u16::MAX);
+    let behind = (u64::from(packet_id_of(last).get()) + ids - u64::from(packet_id.get())) % ids;
+    last.checked_sub(behind).filter(|seq| *seq > 0)
+}
+
+/// Whose session, as the state names it.
+pub(crate) type SessionKey = ClientId;

@@ -1,0 +1,467 @@
+//! Messages into the queues of sessions, and into those of one member of each group.
+
+use std::sync::Arc;
+
+use broker_policy::Action;
+
+use super::SessionKey;
+use super::applied::{LiveAudience, LiveMessage};
+use super::apply::{Applying, next_of};
+use super::batch::{BatchOrigin, OperationOutcome};
+use super::delayed::Held;
+use super::form::MessageForm;
+use super::operation::{GroupForm, PublisherForm, SessionRef, StampedForm};
+use super::sessions::entry::Entry;
+use super::sessions::group::{MEMBERS_ASKED_MAX, Member};
+use super::sessions::index::DurableRoute;
+use super::sessions::record::StoredWill;
+use super::sessions::shard::{Incoming, KeepCount};
+use super::work::MESSAGE;
+use crate::cluster_state::Feature;
+use crate::feed::{EVENTS_PREFIX, Stamp};
+use crate::retained::RetainedChange;
+use crate::router::{Author, Message};
+use crate::stored::StoredMessage;
+use crate::topic::SYS_PREFIX;
+use crate::types::{ClientId, Millis, QoS, SubscriptionId};
+
+/// A will whose time has come, and whose it is.
+pub(super) struct DueWill {
+    pub(super) client_id: ClientId,
+    pub(super) username: Option<Arc<str>>,
+    pub(super) will: StoredWill,
+}
+
+/// A message whose time has come, and whose it is.
+pub(super) struct Due {
+    pub(super) client_id: ClientId,
+    pub(super) username: Option<Arc<str>>,
+    pub(super) message: Arc<Message>,
+    pub(super) expires_at: Millis,
+}
+
+/// The sessions and groups that a message is for.
+pub(super) struct Receivers<'a> {
+    /// One bit for each shard whose sessions are matched.
+    pub(super) shards: u16,
+    /// One member of each gets the message.
+    pub(super) groups: Vec<GroupForm<'a>>,
+    /// If given, every other matching group gets the message too, except these.
+    pub(super) served: Option<&'a [&'a str]>,
+}
+
+impl Applying<'_> {
+    pub(super) fn publish_stamped(&mut self, form: StampedForm<'_>) -> OperationOutcome {
+        let StampedForm { publisher, shards, groups, served, is_retained, stamp, message } = form;
+        let receivers = Receivers { shards, groups, served: served.as_deref() };
+        self.publish(publisher, receivers, is_retained, message, Some(stamp))
+    }
+
+    /// Puts a message into the queues of its receivers, and with a stamp into feeds and streams.
+    pub(super) fn publish(
+        &mut self,
+        publisher: Option<PublisherForm<'_>>,
+        receivers: Receivers<'_>,
+        is_retained: bool,
+        form: MessageForm<'_>,
+        stamp: Option<Stamp>,
+    ) -> OperationOutcome {
+        if let Some(outcome) = self.check_publisher(publisher.as_ref()) {
+            return outcome;
+        }
+        let Some(topic) = form.topic() else { return OperationOutcome::Malformed };
+        if stamp.as_ref().is_some_and(|stamp| self.is_refused_by_stream(topic, form, stamp)) {
+            return OperationOutcome::Refused;
+        }
+        let is_for_feeds_only =
+            stamp.is_some() && !is_retained && receivers.shards == 0 && receivers.groups.is_empty();
+        let is_fed = stamp.is_some_and(|stamp| self.offer(topic, form, stamp));
+        if is_for_feeds_only {
+            self.remember_inbound(publisher);
+            return OperationOutcome::Done;
+        }
+        let message = Arc::new(form.message());
+        if is_retained && !self.retain(&message) {
+            return OperationOutcome::Full;
+        }
+        let from = publisher.as_ref().map(|publisher| publisher.session.client_id);
+        let mut route = DurableRoute::default();
+        let Receivers { shards, groups, served } = receivers;
+        let groups = match served {
+            Some(served) => {
+                self.store.route(topic, &mut route);
+                with_others(groups, served, &route)
+            }
+            None => groups,
+        };
+        let kept = self.keep(&message, topic, from, shards, &groups);
+        if kept.sessions == 0 && kept.full > 0 && !is_retained && !is_fed {
+            return OperationOutcome::Full;
+        }
+        self.remember_inbound(publisher);
+        OperationOutcome::Done
+    }
+
+    /// Whether there is nothing to publish: the session has gone elsewhere, or the QoS 2 message came
+    /// before.
+    pub(super) fn check_publisher(
+        &self,
+        publisher: Option<&PublisherForm<'_>>,
+    ) -> Option<OperationOutcome> {
+        let PublisherForm { session, packet_id } = publisher?;
+        let shard = self.store.shard(session.client_id);
+        let record = shard.get(session.client_id);
+        let record = record.filter(|record| record.attachment == session.attachment);
+        let Some(record) = record.filter(|record| record.holder.is_some()) else {
+            return Some(OperationOutcome::Stale);
+        };
+        let is_known = packet_id.is_some_and(|id| record.inbound.contains(&id));
+        is_known.then_some(OperationOutcome::Done)
+    }
+
+    /// Has the publishing session remember its QoS 2 message.
+    pub(super) fn remember_inbound(&mut self, publisher: Option<PublisherForm<'_>>) {
+        if let Some(PublisherForm { session, packet_id: Some(packet_id) }) = publisher {
+            self.with_current(session, |record| {
+                record.inbound.insert(packet_id);
+            });
+        }
+    }
+
+    pub(super) fn retain(&mut self, message: &Arc<Message>) -> bool {
+        let Some(publish) = message.publish() else { return false };
+        let topic = publish.topic.into();
+        let message = (!publish.payload.is_empty()).then(|| Message::clone(message));
+        (self.context.retain)(RetainedChange { topic, message })
+    }
+
+    /// Puts a message into all queues that it is for.
+    fn keep(
+        &mut self,
+        body: &Arc<Message>,
+        topic: &str,
+        publisher: Option<&str>,
+        shards: u16,
+        groups: &[GroupForm<'_>],
+    ) -> KeepCount {
+        let mut kept = KeepCount::default();
+        if body.expires_at() <= self.now {
+            return kept;
+        }
+        let (bytes, message) = (body.bytes() as u64, &self.store.messages().keep(Arc::clone(body)));
+        let limits = self.limits;
+        let log_index = self.context.log_index;
+        let now = self.now;
+        let incoming = Incoming { message, topic, publisher, limits: &limits, log_index, now };
+        if self.lacks_room_for(bytes) {
+            kept.full = 1;
+        } else {
+            if shards != 0 {
+                kept = self.give_to_subscribers(&incoming, body, shards);
+            }
+            for group in groups {
+                kept.add(self.share(incoming, *group, None));
+            }
+        }
+        self.count_full(kept.full);
+        kept
+    }
+
+    /// Gives a message to the matching sessions of these shards, now or as a broadcast.
+    fn give_to_subscribers(
+        &mut self,
+        incoming: &Incoming<'_>,
+        body: &Arc<Message>,
+        shards: u16,
+    ) -> KeepCount {
+        let (mut matched, count_max) =
+            (std::mem::take(&mut self.control.matched), self.receivers_max());
+        let count = self.store.read_index().matching(incoming.topic, count_max, &mut matched);
+        let mut kept = KeepCount::default();
+        if count > count_max {
+            kept = self.broadcast(incoming, body, count);
+        } else {
+            self.catch_up_all(&matched);
+            for holdings in matched.chunk_by(|a, b| a.place.shard() == b.place.shard()) {
+                let number = holdings[0].place.shard();
+                if shards & 1 << number != 0 {
+                    kept.add(self.store.shard_at(number).publish(
+                        incoming,
+                        holdings,
+                        &mut self.applied,
+                    ));
+                }
+            }
+            self.count_kept(kept, body.bytes() as u64);
+        }
+        matched.clear();
+        self.control.matched = matched;
+        kept
+    }
+
+    /// Whether all queues together are too full for so many bytes.
+    fn lacks_room_for(&self, bytes: u64) -> bool {
+        let promised = self.control.totals.bytes + self.control.broadcasts.owed_bytes();
+        promised.saturating_add(bytes) > self.limits.bytes_total_max
+    }
+
+    /// Brings the totals up to date with what sessions keep of a message of so many bytes.
+    pub(super) fn count_kept(&mut self, kept: KeepCount, bytes: u64) {
+        self.control.work.total += (kept.sessions + kept.full) * MESSAGE;
+        let totals = &mut self.control.totals;
+        totals.messages = totals.messages + kept.sessions - kept.expired;
+        totals.bytes = totals.bytes + kept.sessions * bytes - kept.expired_bytes;
+        self.applied.drops.expired += kept.expired;
+    }
+
+    /// Sessions that had no room: counted here for the state, and once for who proposed it.
+    pub(super) fn count_full(&mut self, sessions: u64) {
+        self.control.totals.full += sessions;
+        self.applied.drops.queue_full += sessions;
+    }
+
+    /// Gives a message to one member of a group that has room: one whose client is connected, here
+    /// or outside the state, before one that is away. `left` is the session that has it now and is
+    /// to have it no longer.
+    pub(super) fn share(
+        &mut self,
+        incoming: Incoming<'_>,
+        form: GroupForm<'_>,
+        left: Option<&SessionKey>,
+    ) -> KeepCount {
+        let mut kept = KeepCount::default();
+        if self.share_among(&incoming, form, true, left, &mut kept) {
+            return kept;
+        }
+        if form.has_live {
+            self.send_live(LiveAudience::Group(form.key.into()), incoming.message);
+            return KeepCount { sessions: 1, ..KeepCount::default() };
+        }
+        self.share_among(&incoming, form, false, left, &mut kept);
+        kept
+    }
+
+    /// Gives a message to the first connected or absent member that has room; false when none has.
+    fn share_among(
+        &mut self,
+        incoming: &Incoming<'_>,
+        form: GroupForm<'_>,
+        are_connected: bool,
+        left: Option<&SessionKey>,
+        kept: &mut KeepCount,
+    ) -> bool {
+        let (index, mut last, mut is_taken) = (self.store.read_index(), None, false);
+        let Some((key, group)) = index.groups.get_key_value(form.key) else { return false };
+        for (asked, (session, member)) in (1..).zip(group.candidates(form.pick, are_connected)) {
+            if left == Some(session) {
+                continue;
+            }
+            let Some(entry) = shared_entry(incoming, key, *member) else { continue };
+            self.catch_up(session.as_str());
+            let applied = &mut self.applied;
+            let mut shard = self.store.shard(session.as_str());
+            let one = shard.give(session.as_str(), entry, incoming, applied);
+            drop(shard);
+            self.count_kept(one, incoming.message.bytes() as u64);
+            if one.sessions > 0 {
+                (*kept, last, is_taken) = (one, Some(session.clone()), true);
+                break;
+            }
+            kept.full = 1;
+            if asked >= MEMBERS_ASKED_MAX && self.store.has_feature(Feature::BoundedSearches) {
+                last = Some(session.clone());
+                break;
+            }
+        }
+        drop(index);
+        if last.is_some()
+            && let Some(group) = self.store.write_index().groups.get_mut(form.key)
+        {
+            group.last = last;
+        }
+        is_taken
+    }
+
+    /// Has this batch's node send a message to those who are not in the state.
+    pub(super) fn send_live(&mut self, audience: LiveAudience, message: &StoredMessage) {
+        let (BatchOrigin { node, start, .. }, message) = (self.origin, message.clone());
+        self.applied.live.push(LiveMessage { node, start, audience, message, will_at: None });
+    }
+
+    /// A message for one session alone.
+    pub(super) fn deliver(
+        &mut self,
+        session: SessionRef<'_>,
+        qos: QoS,
+        retain: bool,
+        subscription_id: Option<SubscriptionId>,
+        form: MessageForm<'_>,
+    ) -> OperationOutcome {
+        if !self.is_current(session) {
+            return OperationOutcome::Stale;
+        }
+        let message = Arc::new(form.message());
+        // Another one is retained meanwhile, which the session has had as any subscriber.
+        if retain && self.context.is_retained.is_some_and(|is_retained| !is_retained(&message)) {
+            return OperationOutcome::Done;
+        }
+        self.catch_up(session.client_id);
+        let message = self.store.messages().keep(message);
+        let bytes = message.bytes() as u64;
+        if self.lacks_room_for(bytes) {
+            self.count_full(1);
+            return OperationOutcome::Full;
+        }
+        let limits = self.limits;
+        let log_index = self.context.log_index;
+        let now = self.now;
+        let incoming = Incoming::addressed(&message, &limits, log_index, now);
+        let ids = subscription_id.map(|id| [id].into());
+        let entry = Entry::new(&message, qos, retain).by(ids, None);
+        let applied = &mut self.applied;
+        let mut shard = self.store.shard(session.client_id);
+        let kept = shard.give(session.client_id, entry, &incoming, applied);
+        drop(shard);
+        self.count_kept(kept, bytes);
+        self.count_full(kept.full);
+        if kept.sessions == 0 {
+            return OperationOutcome::Full;
+        }
+        OperationOutcome::Done
+    }
+
+    pub(super) fn publish_will(&mut self, due: DueWill) {
+        let DueWill { client_id, username, will } = due;
+        let expires_at = match will.message_expiry_seconds {
+            Some(seconds) => self.now.plus_seconds(seconds),
+            None => Millis::NEVER,
+        };
+        let earlier = self.applied.live.len();
+        self.publish_due(Due { client_id, username, message: will.message, expires_at });
+        self.applied.live[earlier..].iter_mut().for_each(|live| live.will_at = Some(self.now));
+    }
+
+    /// Whether nobody's message gets to the topic, whatever the policy says: it is one of commands to
+    /// the broker.
+    fn is_reserved(&self, topic: &str) -> bool {
+        let is_below_sys =
+            !self.store.has_feature(Feature::BridgeStateWills) && topic.starts_with(SYS_PREFIX);
+        is_below_sys || topic.starts_with(CONTROL_PREFIX)
+    }
+
+    /// Publishes a message, if its user may: here to durable sessions, by way of this batch's node
+    /// to all others.
+    pub(super) fn publish_due(&mut self, due: Due) {
+        let Due { client_id, username, message, expires_at } = due;
+        let Some(publish) = message.publish() else { return };
+        let mut authorizer =
+            self.context.policy.authorizer(username.as_deref(), client_id.as_str());
+        if !self.store.has_feature(Feature::LoginAcls) {
+            authorizer.act_as_below_level_9();
+        }
+        if self.is_reserved(publish.topic)
+            || !authorizer.allows(Action::Publish, publish.topic)
+            || !authorizer.allows_flags(Action::Publish, publish.topic, publish.qos, publish.retain)
+        {
+            self.applied.drops.publish_denied += 1;
+            return;
+        }
+        let Ok(message) = Message::new(&publish, expires_at) else { return };
+        if self.needs_verdict(publish.topic) {
+            return self.await_verdict(Held { message: Arc::new(message), client_id, username });
+        }
+        self.publish_as(&client_id, username.as_deref(), message, true);
+    }
+
+    /// Publishes a due message that has passed all checks. `is_own_topic`: the client chose the topic,
+    /// and a retained message depends on its right.
+    pub(super) fn publish_as(
+        &mut self,
+        client_id: &ClientId,
+        username: Option<&str>,
+        message: Message,
+        is_own_topic: bool,
+    ) {
+        let Some(publish) = message.publish() else { return };
+        // The state doesn't know whether a broker will ask for the author.
+        let is_named = publish.retain
+            && is_own_topic
+            && !publish.payload.is_empty()
+            && self.store.has_feature(Feature::RetainedAuthors);
+        let author = Author { client_id: client_id.as_str(), username };
+        let message = message.by(is_named.then_some(author));
+        let topic = message.topic();
+        if !topic.starts_with(EVENTS_PREFIX) && self.store.feeds().want(topic) {
+            let stamp = Stamp::of(self.now, client_id.as_str(), username);
+            self.offer(topic, MessageForm::of(&message), stamp);
+        }
+        self.distribute(client_id.clone(), &Arc::new(message));
+    }
+
+    /// Publishes the message of a rule or a bridge.
+    pub(super) fn publish_for_member(
+        &mut self,
+        form: MessageForm<'_>,
+        stamp: Stamp,
+    ) -> OperationOutcome {
+        let is_open = |topic: &&str| !self.is_reserved(topic) && !topic.starts_with(EVENTS_PREFIX);
+        let Some(topic) = form.topic().filter(is_open) else { return OperationOutcome::Malformed };
+        if form.qos != QoS::AtMostOnce && self.is_refused_by_stream(topic, form, &stamp) {
+            return OperationOutcome::Refused;
+        }
+        // No client has U+0000 in its identifier, so No Local holds this message back from nobody.
+        let client_id = ClientId::new(&format!("\0{}", stamp.client_id));
+        self.offer(topic, form, stamp);
+        self.distribute(client_id, &Arc::new(form.message()))
+    }
+
+    /// Retains a message if it asks for that, and gives it to all subscribers.
+    fn distribute(&mut self, client_id: ClientId, message: &Arc<Message>) -> OperationOutcome {
+        let Some(publish) = message.publish() else { return OperationOutcome::Malformed };
+        let mut is_full = publish.retain && !self.retain(message);
+        let mut served = Vec::new();
+        if publish.qos != QoS::AtMostOnce {
+            let mut route = DurableRoute::default();
+            self.store.route(publish.topic, &mut route);
+            // Where nobody here is connected, a member outside the state may be.
+            let groups = route.groups.iter().filter(|group| group.connected() > 0);
+            served = groups.map(|group| Arc::clone(&group.key)).collect();
+            let groups: Vec<GroupForm<'_>> = served.iter().map(|key| next_of(key)).collect();
+            let from = Some(client_id.as_str());
+            if route.shards != 0 || !groups.is_empty() {
+                let kept = self.keep(message, publish.topic, from, route.shards, &groups);
+                is_full |= kept.sessions == 0 && kept.full > 0;
+            }
+        }
+        let message = self.store.messages().keep(Arc::clone(message));
+        self.send_live(LiveAudience::Others { client_id, served }, &message);
+        if is_full { OperationOutcome::Full } else { OperationOutcome::Done }
+    }
+}
+
+/// These groups, and those of the route that are neither among them nor served.
+fn with_others<'a>(
+    mut groups: Vec<GroupForm<'a>>,
+    served: &[&str],
+    route: &'a DurableRoute,
+) -> Vec<GroupForm<'a>> {
+    for group in &route.groups {
+        let key = &*group.key;
+        if !served.contains(&key) && groups.iter().all(|named| named.key != key) {
+            groups.push(next_of(key));
+        }
+    }
+    groups
+}
+
+/// Topics of commands to the broker, which nobody's message reaches.
+const CONTROL_PREFIX: &str = "$CONTROL";
+
+fn shared_entry(incoming: &Incoming<'_>, key: &Arc<str>, member: Member) -> Option<Entry> {
+    let qos = member.options.qos.min(incoming.message.qos());
+    let retain = member.options.retain_as_published && incoming.message.retain();
+    (qos != QoS::AtMostOnce).then(|| {
+        let ids = member.id.map(|id| [id].into());
+        Entry::new(incoming.message, qos, retain).by(ids, Some(Arc::clone(key)))
+    })
+}

@@ -1,0 +1,118 @@
+//! Connections come to sessions, or end those that they do not go on with.
+
+use std::sync::Arc;
+
+use broker_policy::realm::may_resume;
+
+use super::record::{SessionRecord, StoredWill};
+use crate::session::SubscriptionState;
+use crate::state::SessionHolder;
+use crate::state::apply::Applying;
+use crate::state::batch::{BatchOrigin, OperationOutcome};
+use crate::state::operation::{AttachForm, SessionRef};
+use crate::types::{Claim, ClientId, Millis};
+
+impl Applying<'_> {
+    /// The newest claim that the session was held under, with this one; `None` where that is newer.
+    /// What was proposed without a claim counts as new.
+    pub(in crate::state) fn newest_claim(
+        &self,
+        client_id: &str,
+        claim: Option<Claim>,
+    ) -> Option<Claim> {
+        let shard = self.store.shard(client_id);
+        let known = shard.get(client_id).map(|record| record.claim).unwrap_or_default();
+        claim.map_or(Some(known), |claim| (claim >= known).then_some(claim))
+    }
+
+    /// The session is to be no more, unless a newer connection has had it.
+    pub(in crate::state) fn discard(
+        &mut self,
+        client_id: &str,
+        claim: Option<Claim>,
+    ) -> OperationOutcome {
+        if self.newest_claim(client_id, claim).is_none() {
+            return OperationOutcome::Stale;
+        }
+        self.end_if_doomed(client_id);
+        if claim.is_some() {
+            self.spare_will(client_id, |_| true);
+        }
+        self.end_session(client_id);
+        OperationOutcome::Done
+    }
+
+    /// The session is the connection's from now on, unless a newer one has had it.
+    pub(in crate::state) fn attach(
+        &mut self,
+        asked: AttachForm<'_>,
+        claim: Option<Claim>,
+    ) -> OperationOutcome {
+        let client_id = asked.client_id;
+        let Some(claim) = self.newest_claim(client_id, claim) else {
+            return OperationOutcome::Stale;
+        };
+        self.end_if_doomed(client_id);
+        self.spare_will(client_id, |owner| may_resume(owner, asked.username));
+        let goes_on = {
+            let shard = self.store.shard(client_id);
+            // One whose time is over is over, though nobody has looked yet. [MQTT-4.1.0-2]
+            let found = shard.get(client_id).filter(|record| self.now < record.expires_at);
+            found.is_some_and(|record| {
+                !asked.clean_start && may_resume(record.username.as_deref(), asked.username)
+            })
+        };
+        if !goes_on {
+            // Counted first, since the earlier session may leave a remnant.
+            let others = self.control.totals.sessions - u64::from(self.store.contains(client_id));
+            self.end_session(client_id);
+            if others >= self.limits.sessions_max {
+                return OperationOutcome::Full;
+            }
+            let record = SessionRecord::new(ClientId::new(client_id));
+            self.store.insert(&mut self.control, Arc::new(record));
+        } else {
+            self.take_over(client_id);
+        }
+        self.end_will(client_id, claim, false);
+        self.control.attachments += 1;
+        let attachment = self.control.attachments;
+        let BatchOrigin { node, start, .. } = self.origin;
+        let holder = SessionHolder { node, start, worker: asked.worker };
+        self.control.hold(Some(holder));
+        let control = &mut self.control;
+        let mut shard = self.store.shard(client_id);
+        shard.set_user(client_id, asked.username);
+        shard.change(client_id, |record| {
+            control.comes_back(record);
+            (record.attachment, record.claim) = (attachment, claim);
+            record.holder = Some(holder);
+            record.expiry_seconds = asked.expiry_seconds;
+            (record.expires_at, record.will_at) = (Millis::NEVER, Millis::NEVER);
+            record.will = asked.will.as_ref().map(|will| {
+                Box::new(StoredWill {
+                    message: Arc::new(will.message.message()),
+                    message_expiry_seconds: will.message_expiry_seconds,
+                    delay_seconds: will.delay_seconds,
+                })
+            });
+        });
+        drop(shard);
+        self.set_member_node(client_id, Some(node));
+        self.give(SessionRef { client_id, attachment }, asked.subscriptions);
+        OperationOutcome::Attached { attachment, session_present: goes_on }
+    }
+
+    /// Adds Subscriptions that the session does not have.
+    fn give(&mut self, session: SessionRef<'_>, mut subscriptions: Vec<SubscriptionState>) {
+        {
+            let shard = self.store.shard(session.client_id);
+            let Some(record) = shard.get(session.client_id) else { return };
+            let has = |filter: &str| record.subscriptions.position(filter).is_some();
+            subscriptions.retain(|subscription| !has(&subscription.filter));
+        }
+        if !subscriptions.is_empty() {
+            self.subscribe(session, subscriptions);
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! Of two connections that ask for the same session the newer one has it, whichever is heard first.
+
+use std::sync::Arc;
+
+use crate::state::testing::*;
+use crate::state::*;
+use crate::stored::{FileRange, Sink, Source};
+use crate::types::Claim;
+use crate::types::QoS::AtLeastOnce;
+
+const fn claim(term: u64, seq: u64) -> Claim {
+    Claim { term, seq }
+}
+
+fn attach(claim: Claim, clean_start: bool) -> Operation<'static> {
+    Operation::AttachClaimed { claim, attach: AttachForm { clean_start, ..attach_form("a") } }
+}
+
+/// A session with a Subscription, of a connection with the claim (5, 7).
+fn machine() -> (Machine, u64) {
+    let mut machine = Machine::new();
+    let OperationOutcome::Attached { attachment, .. } = machine.one(attach(claim(5, 7), false))
+    else {
+        panic!("a new session");
+    };
+    machine.subscribe(session("a", attachment), "t", AtLeastOnce);
+    (machine, attachment)
+}
+
+#[test]
+fn an_older_connection_neither_ends_nor_takes_the_session_of_a_newer_one() {
+    let (mut machine, attachment) = machine();
+    let before = machine.encoded();
+    for older in [claim(5, 6), claim(4, 900), claim(0, u64::MAX)] {
+        for operation in [
+            attach(older, false),
+            attach(older, true),
+            Operation::DiscardClaimed { claim: older, client_id: "a" },
+        ] {
+            let applied = machine.run(std::slice::from_ref(&operation));
+            assert_eq!(applied.outcomes, [OperationOutcome::Stale], "{operation:?}");
+            assert!(applied.ready.is_empty(), "nobody is told to look");
+        }
+    }
+    assert!(machine.store.is_held("a", attachment));
+    // All that has changed is what the state remembers of who has proposed.
+    assert_eq!(machine.encoded().len(), before.len());
+}
+
+#[test]
+fn a_newer_connection_has_the_session_also_when_its_client_is_away() {
+    let (mut machine, attachment) = machine();
+    machine.one(detach(session("a", attachment), 0));
+    assert_eq!(machine.one(attach(claim(5, 6), false)), OperationOutcome::Stale);
+    let newer = machine.one(attach(claim(6, 1), false));
+    assert!(matches!(newer, OperationOutcome::Attached { session_present: true, .. }));
+    let discard = Operation::DiscardClaimed { claim: claim(6, 2), client_id: "a" };
+    assert_eq!(machine.one(discard), OperationOutcome::Done);
+    assert!(!machine.store.contains("a"));
+}
+
+#[test]
+fn a_claim_goes_along_with_a_snapshot_and_one_of_before_claims_has_none() {
+    let (mut machine, _) = machine();
+    machine.restore();
+    assert_eq!(machine.one(attach(claim(5, 6), false)), OperationOutcome::Stale);
+
+    let mut bytes = Vec::new();
+    machine.store.snapshot().write(&mut Sink::new(&mut bytes), 2).unwrap();
+    let count = bytes.len() as u64;
+    let content = FileRange::new(Arc::new(bytes::Bytes::from(bytes)), 0, count);
+    let mut reader = content.reader();
+    let snapshot = SessionsSnapshot::read(&mut reader, &mut Source::default(), 2).unwrap();
+    assert_eq!(reader.left(), 0);
+    machine.store = SessionStore::default();
+    machine.store.install(snapshot);
+    let any = machine.one(attach(claim(1, 1), false));
+    assert!(matches!(any, OperationOutcome::Attached { session_present: true, .. }));
+}
+
+#[test]
+fn what_is_proposed_without_a_claim_counts_as_new() {
+    let (mut machine, _) = machine();
+    let without = machine.one(Operation::Attach(attach_form("a")));
+    assert!(matches!(without, OperationOutcome::Attached { session_present: true, .. }));
+    assert_eq!(machine.one(attach(claim(5, 6), false)), OperationOutcome::Stale);
+    assert_eq!(machine.one(Operation::Discard { client_id: "a" }), OperationOutcome::Done);
+}
+
+/// As the version before wrote it: the number of the form, then its fields.
+#[test]
+fn the_forms_without_a_claim_are_the_bytes_that_they_always_were() {
+    let mut bytes = Vec::new();
+    assert!(Operation::Attach(attach_form("a")).encode(&mut bytes));
+    assert_eq!(bytes, [0, 1, b'a', 0, 3, 0, 0x90, 0x1C, 0, 0]);
+    bytes.clear();
+    assert!(Operation::Discard { client_id: "a" }.encode(&mut bytes));
+    assert_eq!(bytes, [2, 1, b'a']);
+}

@@ -1,0 +1,85 @@
+//! The durable sessions that share a Subscription, and the order in which they are asked. Pure.
+
+use std::collections::BTreeMap;
+
+use crate::codec::packet::SubscriptionOptions;
+use crate::sorted::Sorted;
+use crate::state::SessionKey;
+use crate::state::operation::Pick;
+use crate::types::{NodeId, SubscriptionId};
+
+/// After so many full members a message has no room. The next message begins behind them.
+pub(in crate::state) const MEMBERS_ASKED_MAX: usize = 1_000;
+
+/// A session that shares a Subscription.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::state) struct Member {
+    pub(in crate::state) options: SubscriptionOptions,
+    pub(in crate::state) id: Option<SubscriptionId>,
+    /// Where its client is connected.
+    pub(in crate::state) node: Option<NodeId>,
+}
+
+/// The durable sessions that share a Subscription.
+#[derive(Debug, Default)]
+pub(in crate::state) struct Group {
+    connected: Sorted<(SessionKey, Member)>,
+    away: Sorted<(SessionKey, Member)>,
+    /// The number of connected members by node, never zero.
+    pub(super) by_node: BTreeMap<NodeId, u32>,
+    /// Who got a message last: the next one after it is next.
+    pub(in crate::state) last: Option<SessionKey>,
+}
+
+impl Group {
+    /// Adds a member or replaces it.
+    pub(in crate::state) fn insert(&mut self, session: &SessionKey, member: Member) {
+        self.remove(session);
+        let Some(node) = member.node else { return self.away.set(session, member) };
+        *self.by_node.entry(node).or_default() += 1;
+        self.connected.set(session, member);
+    }
+
+    pub(in crate::state) fn remove(&mut self, session: &SessionKey) -> Option<Member> {
+        let member = self.connected.take(session).or_else(|| self.away.take(session))?;
+        self.by_node.retain(|node, count| {
+            *count -= u32::from(member.node == Some(*node));
+            *count > 0
+        });
+        Some(member)
+    }
+
+    pub(in crate::state) const fn is_empty(&self) -> bool {
+        self.connected.is_empty() && self.away.is_empty()
+    }
+
+    pub(super) const fn has_connected(&self) -> bool {
+        !self.connected.is_empty()
+    }
+
+    /// The members whose clients are connected, or the others, in the order in which they are asked.
+    pub(in crate::state) fn candidates(
+        &self,
+        pick: Pick,
+        are_connected: bool,
+    ) -> impl Iterator<Item = &(SessionKey, Member)> {
+        let members = if are_connected { &self.connected } else { &self.away };
+        let (mark, begins_at_mark) = match pick {
+            Pick::Next | Pick::Near(_) => (self.last.as_ref(), false),
+            Pick::Sticky => (self.last.as_ref(), true),
+            Pick::At(at) => (members.nth(at as usize % members.len().max(1)).map(|it| &it.0), true),
+        };
+        let is_passed = |(key, _): &(SessionKey, Member)| match begins_at_mark {
+            true => Some(key) < mark,
+            false => Some(key) <= mark,
+        };
+        let circle = || members.behind(&is_passed).chain(members.iter()).take(members.len());
+        let near = match pick {
+            Pick::Near(node) if are_connected && self.by_node.contains_key(&node) => Some(node),
+            _ => None,
+        };
+        let first = near.map(|_| circle().filter(move |(_, member)| member.node == near));
+        let others = circle().filter(move |(_, member)| near.is_none() || member.node != near);
+        first.into_iter().flatten().chain(others)
+    }
+}

@@ -1,0 +1,99 @@
+//! What the members of a group get, and what becomes of it when one leaves.
+
+use crate::state::testing::*;
+use crate::state::*;
+use crate::types::QoS::{AtLeastOnce, ExactlyOnce};
+
+const DONE: OperationOutcome = OperationOutcome::Done;
+
+#[test]
+fn a_group_gives_each_message_to_one_member_and_a_leaving_ones_to_others() {
+    let mut machine = Machine::new();
+    let (a, b, c) = (machine.attach("a"), machine.attach("b"), machine.attach("c"));
+    for (client, attachment) in [("a", a), ("b", b), ("c", c)] {
+        machine.subscribe(session(client, attachment), "$share/g/t", AtLeastOnce);
+    }
+    machine.one(detach(session("c", c), 0));
+    for payload in ["1", "2", "3", "4"] {
+        assert_eq!(machine.publish("t", payload, AtLeastOnce), DONE);
+    }
+    assert_eq!(machine.payloads("a"), ["1", "3"]);
+    assert_eq!(machine.payloads("b"), ["2", "4"]);
+    assert!(machine.payloads("c").is_empty(), "others are connected");
+    // `a` goes: what it has not acknowledged goes to who is there, sent or not.
+    machine.one(detach(session("a", a), 1));
+    assert!(machine.payloads("a").is_empty());
+    assert_eq!(machine.payloads("b"), ["2", "4", "1", "3"]);
+    machine.one(Operation::Discard { client_id: "a" });
+    machine.restore();
+    machine.one(Operation::Unsubscribe { session: session("b", b), filters: vec!["$share/g/t"] });
+    machine.publish("t", "5", AtLeastOnce);
+    assert_eq!(machine.payloads("c"), ["5"], "the only member is away");
+}
+
+#[test]
+fn qos_2_that_was_sent_stays_with_its_member_and_ends_with_it() {
+    let mut machine = Machine::new();
+    let (a, b) = (machine.attach("a"), machine.attach("b"));
+    machine.subscribe(session("a", a), "$share/g/t", ExactlyOnce);
+    for payload in ["1", "2", "3"] {
+        machine.publish("t", payload, ExactlyOnce);
+    }
+    machine.subscribe(session("b", b), "$share/g/t", ExactlyOnce);
+    machine.one(Operation::Receive { session: session("a", a), seqs: vec![1] });
+    machine.one(detach(session("a", a), 2));
+    assert_eq!(machine.payloads("a"), ["-", "2"], "received, and perhaps received");
+    assert_eq!(machine.payloads("b"), ["3"]);
+    let again = machine.attach("a");
+    assert_eq!(machine.payloads("a"), ["-", "2"]);
+    machine.publish("t", "4", ExactlyOnce);
+    machine.publish("t", "5", ExactlyOnce);
+    assert_eq!(machine.payloads("a"), ["-", "2", "4"]);
+    // The session of a client that is connected ends: anything may have been sent.
+    machine.one(detach(session("b", b), 9));
+    let applied = machine.run(&[Operation::Discard { client_id: "a" }]);
+    assert!(applied.live.is_empty(), "to nobody else");
+    assert_eq!((machine.payloads("b").len(), again), (2, 3));
+}
+
+#[test]
+fn what_nobody_takes_stays_with_the_member_that_leaves() {
+    let mut machine = Machine::new();
+    let (a, b) = (machine.attach("a"), machine.attach("b"));
+    machine.limits.messages_max = 1;
+    machine.limits.in_flight_max = 0;
+    machine.subscribe(session("a", a), "$share/g/t", AtLeastOnce);
+    machine.publish("t", "1", AtLeastOnce);
+    machine.subscribe(session("b", b), "$share/g/t", AtLeastOnce);
+    machine.publish("t", "2", AtLeastOnce);
+    machine.one(detach(session("a", a), 0));
+    assert_eq!(machine.payloads("a"), ["1"], "`b` has no room");
+    assert_eq!(machine.payloads("b"), ["2"]);
+}
+
+/// [MQTT-4.8.2-4] [MQTT-4.8.2-5]
+#[test]
+fn what_a_member_that_ends_was_sent_with_qos_2_goes_to_nobody_else() {
+    for (qos, was_sent, goes_on) in
+        [(ExactlyOnce, true, false), (ExactlyOnce, false, true), (AtLeastOnce, true, true)]
+    {
+        let mut machine = Machine::new();
+        let members = ["a", "b"].map(|id| (id, machine.attach(id)));
+        for (id, attachment) in members {
+            machine.subscribe(session(id, attachment), "$share/g/t", qos);
+        }
+        machine.publish("t", "x", qos);
+        let has_it = |machine: &Machine, id| !machine.waiting(id).is_empty();
+        let (holders, others): (Vec<_>, Vec<_>) =
+            members.into_iter().partition(|(id, _)| has_it(&machine, id));
+        let ([(holder, attachment)], [(other, _)]) = (&holders[..], &others[..]) else { panic!() };
+        machine.one(Operation::Detach {
+            session: session(holder, *attachment),
+            sent_to: if was_sent { machine.waiting(holder)[0].0 } else { 0 },
+            is_will_dropped: false,
+            expiry_seconds: Some(0),
+        });
+        assert!(!machine.store.contains(holder));
+        assert_eq!(has_it(&machine, other), goes_on, "{qos:?} {was_sent}");
+    }
+}

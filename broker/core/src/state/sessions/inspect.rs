@@ -1,0 +1,189 @@
+//! Durable sessions as the admin API shows them. A shard is locked only for moments. Pure.
+
+use std::borrow::Cow;
+
+use broker_admin_api::{ClientDetail, ClientDrops, ClientPage, ClientSummary, ListedClient};
+use broker_policy::{Policy, realm};
+
+use super::record::SessionRecord;
+use super::table::Slot;
+use crate::session::Since;
+use crate::session::inspect::{filters, queued, unix_seconds};
+use crate::state::store::SessionStore;
+
+/// The queue of a durable session, which its engine doesn't know.
+#[derive(Debug, Default)]
+pub(crate) struct StoredQueue {
+    pub(crate) messages: u64,
+    pub(crate) bytes: u64,
+    pub(crate) waiting_since: Option<i64>,
+    pub(crate) drops: ClientDrops,
+}
+
+impl SessionStore {
+    /// Offers the page those sessions of these shards that have no connection.
+    pub fn list_offline(&self, shards: impl Iterator<Item = usize>, page: &mut ClientPage<'_>) {
+        if let Some(query) = page.plain_query() {
+            let after = query.after.as_ref().map(|last| last.client_id.clone());
+            return self.in_turns(shards, after, |_, shard, after| {
+                let slots =
+                    shard.table.slots_after(after.as_deref()).filter(|it| shard.is_away(*it));
+                page.offer_sorted(slots, |slot| Some(self.listed(shard.table.at(slot)?))).map(Some)
+            });
+        }
+        self.in_turns(shards, 0, |_, shard, from| {
+            let offline = |slot| shard.table.at(slot).filter(|_| shard.is_away(slot));
+            let slots = from..shard.table.slot_count();
+            page.offer_some(slots, |slot| Some(self.listed(offline(slot as Slot)?)))
+        });
+    }
+
+    /// The queue of a session; an empty one if there is no such session.
+    pub(crate) fn queue_of(&self, client_id: &str) -> StoredQueue {
+        let shard = self.shard(client_id);
+        shard.get(client_id).map_or_else(StoredQueue::default, |record| StoredQueue {
+            messages: record.messages,
+            bytes: record.bytes,
+            waiting_since: self.listed(record).waiting_since(),
+            drops: drops(record),
+        })
+    }
+
+    /// One session. It reads queued messages from their files, and leaves out unreadable ones.
+    #[must_use]
+    pub fn client(&self, client_id: &str, policy: &Policy) -> Option<ClientDetail> {
+        let shard = self.shard(client_id);
+        let record = shard.get(client_id)?;
+        let mut oldest = Vec::new();
+        record.read(0..u64::MAX, ClientDetail::QUEUE_MAX, &mut oldest);
+        let readers = self.readers_of(client_id);
+        let ordinary = record.subscriptions.iter().map(|one| (&*one.filter, one.options));
+        let mut detail = ClientDetail {
+            summary: self.listed(record).summary(),
+            session_expiry_seconds: record.expiry_seconds,
+            will_topic: record.will.as_ref().map(|will| will.message.topic().to_owned()),
+            filters: filters(ordinary.chain(readers.iter().map(|reader| reader.listed()))),
+            drops: drops(record),
+            groups: policy.groups_of(record.username.as_deref()),
+            ..ClientDetail::default()
+        };
+        drop(shard);
+        detail.queue.extend(oldest.into_iter().filter_map(|outbound| {
+            let message = outbound.message?.load().ok()?;
+            Some(queued(&message, outbound.qos))
+        }));
+        Some(detail)
+    }
+
+    fn listed<'a>(&self, record: &'a SessionRecord) -> Listed<'a> {
+        Listed { record, started_at: self.started_at() }
+    }
+}
+
+fn drops(record: &SessionRecord) -> ClientDrops {
+    let (queue_full, expired) = (record.dropped_full.into(), record.dropped_expired.into());
+    ClientDrops { queue_full, expired, ..ClientDrops::NONE }
+}
+
+struct Listed<'a> {
+    record: &'a SessionRecord,
+    started_at: Since,
+}
+
+impl ListedClient for Listed<'_> {
+    fn client_id(&self) -> &str {
+        self.record.client_id.as_str()
+    }
+
+    fn username(&self) -> Option<&str> {
+        realm::name_of(self.record.username.as_deref())
+    }
+
+    fn address(&self) -> Option<Cow<'_, str>> {
+        None
+    }
+
+    fn connected(&self) -> bool {
+        self.record.holder.is_some()
+    }
+
+    fn queued_messages(&self) -> u64 {
+        self.record.messages
+    }
+
+    fn dropped_messages(&self) -> u64 {
+        drops(self.record).total()
+    }
+
+    fn waiting_since(&self) -> Option<i64> {
+        Some(self.record.queue.front()?.since().or(self.started_at).unix_seconds())
+    }
+
+    fn summary(self) -> ClientSummary {
+        let user = realm::split(self.record.username.as_deref());
+        ClientSummary {
+            client_id: self.client_id().to_owned(),
+            username: user.name.map(str::to_owned),
+            source: user.source.map(str::to_owned),
+            connected: self.connected(),
+            durable: true,
+            subscriptions: self.record.subscriptions.len() as u64,
+            queued_messages: self.record.messages,
+            queued_bytes: self.record.bytes,
+            dropped_messages: self.dropped_messages(),
+            waiting_since: self.waiting_since(),
+            expires_at: unix_seconds(self.record.expires_at),
+            ..ClientSummary::default()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use broker_admin_api::ClientQuery;
+    use broker_policy::outside::OutsideUser;
+    use broker_policy::{Client, Group, GroupMembership, Record};
+
+    use super::*;
+    use crate::state::testing::*;
+    use crate::state::{AttachForm, Operation, SHARDS};
+    use crate::types::{Millis, QoS};
+
+    #[test]
+    fn a_message_waits_since_its_arrival_and_after_a_snapshot_since_the_brokers_start() {
+        let mut machine = Machine::new();
+        let [away, _] = ["away", "here"].map(|id| session(id, machine.attach(id)));
+        machine.subscribe(away, "#", QoS::AtLeastOnce);
+        machine.one(detach(away, 0));
+        let arrival = machine.now.0 as i64 / 1_000;
+        for _ in 0..2 {
+            machine.publish("t", "x", QoS::AtLeastOnce);
+            machine.now = machine.now.plus_seconds(2);
+        }
+        let listed = |machine: &Machine| -> Vec<_> {
+            let mut page = ClientPage::owning(ClientQuery::default());
+            machine.store.list_offline(0..SHARDS, &mut page);
+            page.finish().clients.into_iter().map(|one| one.waiting_since).collect()
+        };
+        assert_eq!(listed(&machine), [Some(arrival)]);
+        machine.restore();
+        machine.store.set_started_at(Millis(77_000));
+        assert_eq!(listed(&machine), [Some(77)]);
+    }
+
+    #[test]
+    fn a_session_shows_the_groups_that_its_record_or_its_source_gives() {
+        let groups = vec![GroupMembership::new("pumps")];
+        let client = Client { username: "ann".into(), groups, ..Client::default() };
+        let group = Group { name: "pumps".into(), ..Group::default() };
+        let policy = Policy::from_records([Record::Group(group), Record::Client(client)]).unwrap();
+        let groups = vec!["staff".to_owned()];
+        let bob = OutsideUser { source: "ldap".into(), groups, ..OutsideUser::default() };
+        let mut machine = Machine::new();
+        for (username, expected) in [("ann", "pumps"), (&*bob.stored_name("bob"), "staff")] {
+            let form = AttachForm { username: Some(username), ..attach_form("a") };
+            machine.one(Operation::Attach(form));
+            assert_eq!(machine.store.client("a", &policy).unwrap().groups, [expected]);
+        }
+    }
+}

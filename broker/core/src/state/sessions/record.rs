@@ -1,0 +1,308 @@
+//! One durable session. Pure.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::entry::{Entry, Progress};
+use super::queue::Queue;
+use crate::router::Message;
+use crate::session::{ReaderTag, SubscriptionState, Subscriptions};
+use crate::state::batch::SessionLimits;
+use crate::state::{Loss, SessionBatchResult, SessionHolder};
+use crate::stored::StoredMessage;
+use crate::types::{Claim, ClientId, Millis, PacketId, QoS, SubscriptionId};
+
+/// A will with what it needs to be published.
+#[derive(Debug, Clone, PartialEq)]
+pub(in crate::state) struct StoredWill {
+    pub(in crate::state) message: Arc<Message>,
+    pub(in crate::state) message_expiry_seconds: Option<u32>,
+    pub(in crate::state) delay_seconds: u32,
+}
+
+/// A set of Packet Identifiers.
+#[derive(Debug, Clone, Default, PartialEq)]
+#[expect(clippy::box_collection, reason = "most sessions have none, and pay for a pointer")]
+pub(in crate::state) struct PacketIds(Option<Box<BTreeSet<PacketId>>>);
+
+impl PacketIds {
+    pub(in crate::state) fn contains(&self, id: &PacketId) -> bool {
+        self.0.as_ref().is_some_and(|ids| ids.contains(id))
+    }
+
+    pub(in crate::state) fn insert(&mut self, id: PacketId) {
+        self.0.get_or_insert_default().insert(id);
+    }
+
+    pub(in crate::state) fn remove(&mut self, id: &PacketId) {
+        self.0.take_if(|ids| ids.remove(id) && ids.is_empty());
+    }
+
+    pub(in crate::state) fn iter(&self) -> impl Iterator<Item = &PacketId> {
+        self.0.iter().flat_map(|ids| ids.iter())
+    }
+}
+
+impl FromIterator<PacketId> for PacketIds {
+    fn from_iter<I: IntoIterator<Item = PacketId>>(ids: I) -> Self {
+        Self(Some(BTreeSet::from_iter(ids)).filter(|ids| !ids.is_empty()).map(Box::new))
+    }
+}
+
+/// Something to send to the client.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Outbound {
+    /// Position in the session's queue; [`crate::state::packet_id_of`] makes the Packet Identifier of it.
+    pub seq: u64,
+    /// The message; `None` when the client has it and PUBREL is to be sent.
+    pub message: Option<StoredMessage>,
+    /// QoS of the delivery.
+    pub qos: QoS,
+    /// RETAIN of the delivery.
+    pub retain: bool,
+    /// Identifiers of the Subscriptions that it matched.
+    pub subscription_ids: Option<Box<[SubscriptionId]>>,
+    /// The tag of the reader that has taken it from a stream.
+    pub reader: Option<Arc<str>>,
+}
+
+/// A durable session.
+#[derive(Debug, Clone, PartialEq)]
+pub(in crate::state) struct SessionRecord {
+    pub(in crate::state) client_id: ClientId,
+    pub(in crate::state) username: Option<Arc<str>>,
+    pub(in crate::state) expiry_seconds: u32,
+    /// The latest connection that had it.
+    pub(in crate::state) attachment: u64,
+    /// The newest claim that a connection had the session under.
+    pub(in crate::state) claim: Claim,
+    /// Where its client is connected.
+    pub(in crate::state) holder: Option<SessionHolder>,
+    /// When it ends; `NEVER` while its client is connected.
+    pub(in crate::state) expires_at: Millis,
+    pub(in crate::state) will: Option<Box<StoredWill>>,
+    /// When the will is published; `NEVER` while its client is connected.
+    pub(in crate::state) will_at: Millis,
+    pub(in crate::state) subscriptions: Subscriptions<SubscriptionState>,
+    /// Messages, with gaps filled by those that are done.
+    pub(in crate::state) queue: Queue<Entry>,
+    /// A search for expired messages finds none before this second; of this node alone.
+    pub(super) fresh_until: u32,
+    /// Number of the first one in the queue.
+    pub(in crate::state) first_seq: u64,
+    /// The last one that may have been sent on an earlier connection.
+    pub(in crate::state) sent_to: u64,
+    /// Messages that are not done, and their bytes.
+    pub(in crate::state) messages: u64,
+    pub(in crate::state) bytes: u64,
+    /// QoS 2 messages that the client has published and not released.
+    pub(in crate::state) inbound: PacketIds,
+    /// The log entry that told the client's worker of new messages last; of this node alone.
+    pub(super) told_at: u64,
+    /// Whether messages were lost since the queue was empty; of this node alone.
+    pub(super) is_dropping: bool,
+    /// Messages that found the queue full; of this node alone.
+    pub(super) dropped_full: u32,
+    /// Expired messages that made room; of this node alone.
+    pub(super) dropped_expired: u32,
+}
+
+/// Numbers that the messages on their way to a client may span: as many as there are Packet
+/// Identifiers. A step that searches a queue looks at no more entries either.
+pub(in crate::state) const SPAN_MAX: usize = 65_535;
+
+/// The longest queue that each new message may search for expired ones.
+pub(super) const SHORT_QUEUE_MAX: usize = 2_048;
+
+impl SessionRecord {
+    pub(in crate::state) fn new(client_id: ClientId) -> Self {
+        Self {
+            client_id,
+            username: None,
+            expiry_seconds: 0,
+            attachment: 0,
+            claim: Claim::default(),
+            holder: None,
+            expires_at: Millis::NEVER,
+            will: None,
+            will_at: Millis::NEVER,
+            subscriptions: Subscriptions::default(),
+            queue: Queue::default(),
+            fresh_until: 0,
+            first_seq: 1,
+            sent_to: 0,
+            messages: 0,
+            bytes: 0,
+            inbound: PacketIds::default(),
+            told_at: 0,
+            is_dropping: false,
+            dropped_full: 0,
+            dropped_expired: 0,
+        }
+    }
+
+    /// When something is due; `NEVER` for nothing.
+    pub(super) fn due_at(&self) -> Millis {
+        self.expires_at.min(self.will_at)
+    }
+
+    /// Number of the next message.
+    pub(in crate::state) fn next_seq(&self) -> u64 {
+        self.first_seq + self.queue.len() as u64
+    }
+
+    /// The first message that has no Packet Identifier yet, as an older one may still use it.
+    pub(in crate::state) fn window_end(&self) -> u64 {
+        self.next_seq().min(self.first_seq + SPAN_MAX as u64)
+    }
+
+    /// Notes how far the client may have been sent its messages. Without a number, it may have
+    /// been sent the whole window.
+    pub(super) fn note_sent(&mut self, sent_to: Option<u64>) {
+        let last = self.window_end().saturating_sub(1);
+        self.sent_to = self.sent_to.max(sent_to.unwrap_or(last)).min(last);
+        self.fresh_until = 0;
+    }
+
+    /// Whether a message of so many bytes may be added. A connected client may have as many more
+    /// on their way as its window holds.
+    pub(in crate::state) fn has_room(&self, bytes: u64, limits: &SessionLimits) -> bool {
+        let in_flight = if self.holder.is_some() { limits.in_flight_max } else { 0 };
+        let messages_max = limits.messages_max.saturating_add(in_flight);
+        // Finished messages keep their places behind an unfinished one.
+        let beyond_window = if limits.has_long_queues { messages_max } else { 0 };
+        self.messages < messages_max
+            && (self.bytes == 0 || self.bytes.saturating_add(bytes) <= limits.bytes_max)
+            && (self.queue.len() as u64) < beyond_window.saturating_add(SPAN_MAX as u64)
+    }
+
+    pub(in crate::state) fn push(&mut self, entry: Entry) {
+        self.messages += 1;
+        self.bytes += entry.bytes();
+        self.fresh_until = self.fresh_until.min(fresh_until(&entry));
+        self.queue.push_back(entry);
+    }
+
+    /// Drops what has expired and was never sent; gives how many messages and bytes that were.
+    /// A client that is connected may have been sent anything.
+    pub(super) fn drop_expired(
+        &mut self,
+        now: Millis,
+        limits: &SessionLimits,
+        applied: &mut SessionBatchResult,
+    ) -> (u64, u64) {
+        // In a long queue some message expires at every moment. Those of this second wait for the next.
+        let until = match limits.has_bounded_searches && self.queue.len() > SHORT_QUEUE_MAX {
+            true => Millis(now.0.saturating_sub(now.0 % 1_000 + 1)),
+            false => now,
+        };
+        if self.holder.is_some() || until.0 / 1_000 < u64::from(self.fresh_until) {
+            return (0, 0);
+        }
+        let before = (self.messages, self.bytes);
+        let gone: Vec<u64> = self.expired(until).collect();
+        for seq in gone {
+            let message = self.finish(seq).and_then(|entry| entry.message());
+            self.dropped_expired = self.dropped_expired.saturating_add(1);
+            applied.note_undelivered(now, self, &message, Loss::Expired);
+        }
+        self.trim();
+        self.fresh_until = self.unsent().map(|(_, entry)| fresh_until(entry)).min().unwrap_or(0);
+        (before.0 - self.messages, before.1 - self.bytes)
+    }
+
+    /// The messages that have expired, and that no earlier connection was sent.
+    pub(super) fn expired(&self, now: Millis) -> impl Iterator<Item = u64> {
+        let has_expired =
+            move |entry: &Entry| entry.stored().is_some_and(|message| message.expires_at() <= now);
+        self.unsent().filter(move |(_, entry)| has_expired(entry)).map(|(seq, _)| seq)
+    }
+
+    /// The first entries that no earlier connection was sent.
+    fn unsent(&self) -> impl Iterator<Item = (u64, &Entry)> {
+        self.entries_from(self.sent_to + 1).take(SPAN_MAX)
+    }
+
+    /// The entries from a number on, with their numbers.
+    pub(in crate::state) fn entries_from(&self, seq: u64) -> impl Iterator<Item = (u64, &Entry)> {
+        let start = seq.max(self.first_seq);
+        let position = usize::try_from(start - self.first_seq).unwrap_or(usize::MAX);
+        (start..).zip(self.queue.iter_from(position))
+    }
+
+    fn place(&self, seq: u64) -> Option<usize> {
+        let place = usize::try_from(seq.checked_sub(self.first_seq)?).ok()?;
+        (place < self.queue.len()).then_some(place)
+    }
+
+    /// The message is done with; gives it back if it was not before.
+    pub(in crate::state) fn finish(&mut self, seq: u64) -> Option<Entry> {
+        let place = self.place(seq)?;
+        let entry = self.queue.get_mut(place)?;
+        if entry.progress() == Progress::Done {
+            return None;
+        }
+        let finished = entry.spend(Progress::Done);
+        self.messages -= 1;
+        self.is_dropping &= self.messages > 0;
+        self.bytes -= finished.bytes();
+        Some(finished)
+    }
+
+    /// The client has a message of QoS 2; gives how many bytes that sets free.
+    pub(in crate::state) fn receive(&mut self, seq: u64) -> u64 {
+        let Some(place) = self.place(seq) else { return 0 };
+        let Some(entry) = self.queue.get_mut(place) else { return 0 };
+        if entry.progress() != Progress::Waiting || entry.qos() != QoS::ExactlyOnce {
+            return 0;
+        }
+        let bytes = entry.spend(Progress::Received).bytes();
+        self.bytes -= bytes;
+        bytes
+    }
+
+    /// Forgets what is done at the front of the queue.
+    pub(in crate::state) fn trim(&mut self) {
+        while self.queue.front().is_some_and(|entry| entry.progress() == Progress::Done) {
+            self.queue.pop_front();
+            self.first_seq += 1;
+            self.fresh_until = 0;
+        }
+    }
+
+    /// Appends the unfinished messages among these numbers, at most so many; gives where to go on.
+    pub(in crate::state) fn read(
+        &self,
+        seqs: Range<u64>,
+        count_max: usize,
+        into: &mut Vec<Outbound>,
+    ) -> u64 {
+        let mut next = seqs.start.max(self.first_seq);
+        let mut left = count_max;
+        for (seq, entry) in self.entries_from(next) {
+            if left == 0 || seq >= seqs.end {
+                break;
+            }
+            if entry.progress() != Progress::Done {
+                left -= 1;
+                into.push(Outbound {
+                    seq,
+                    message: entry.message(),
+                    qos: entry.qos(),
+                    retain: entry.retain(),
+                    subscription_ids: entry.subscription_ids().map(Box::from),
+                    reader: entry.share().filter(|share| ReaderTag::is(share)).cloned(),
+                });
+            }
+            next = seq + 1;
+        }
+        next
+    }
+}
+
+/// The second before which an entry's message doesn't expire.
+fn fresh_until(entry: &Entry) -> u32 {
+    let expires_at = entry.stored().map_or(Millis::NEVER, StoredMessage::expires_at);
+    u32::try_from(expires_at.0 / 1_000).unwrap_or(u32::MAX)
+}

@@ -1,0 +1,311 @@
+//! The sessions of one shard, by Client Identifier, user and time. Pure.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::entry::Entry;
+use super::index::Holding;
+use super::record::SessionRecord;
+use super::table::{Slot, Table};
+use crate::codec::packet::SubscriptionOptions;
+use crate::session::{ByUser, Since, UserHash};
+use crate::sorted::Sorted;
+use crate::state::batch::SessionLimits;
+use crate::state::{Loss, Ready, SessionBatchResult, SessionKey};
+use crate::stored::StoredMessage;
+use crate::topic::LevelIndex;
+use crate::types::{Millis, QoS, SubscriptionId};
+
+/// A message on its way into sessions.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::state) struct Incoming<'a> {
+    pub(in crate::state) message: &'a StoredMessage,
+    pub(in crate::state) topic: &'a str,
+    /// The durable session that publishes it.
+    pub(in crate::state) publisher: Option<&'a str>,
+    pub(in crate::state) limits: &'a SessionLimits,
+    pub(in crate::state) log_index: u64,
+    pub(in crate::state) now: Millis,
+}
+
+impl<'a> Incoming<'a> {
+    /// A message of which it is known who gets it: no topic has to be matched.
+    pub(in crate::state) const fn addressed(
+        message: &'a StoredMessage,
+        limits: &'a SessionLimits,
+        log_index: u64,
+        now: Millis,
+    ) -> Self {
+        Self { message, topic: "", publisher: None, limits, log_index, now }
+    }
+}
+
+/// What became of a message in one shard or group.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+pub(in crate::state) struct KeepCount {
+    /// Sessions that keep it.
+    pub(in crate::state) sessions: u64,
+    /// Sessions that have no room.
+    pub(in crate::state) full: u64,
+    /// Expired messages that made room, and their bytes.
+    pub(in crate::state) expired: u64,
+    pub(in crate::state) expired_bytes: u64,
+}
+
+impl KeepCount {
+    pub(in crate::state) const fn add(&mut self, other: Self) {
+        self.sessions += other.sessions;
+        self.full += other.full;
+        self.expired += other.expired;
+        self.expired_bytes += other.expired_bytes;
+    }
+}
+
+/// The sessions of one shard.
+#[derive(Debug)]
+pub(in crate::state) struct Shard {
+    pub(in crate::state) table: Table,
+    by_id: LevelIndex,
+    pub(in crate::state) by_user: ByUser,
+    /// By time, and then by Client Identifier.
+    timers: Sorted<(Millis, Slot)>,
+    /// By slot, whether the client is away. A listing counts these without reading a record.
+    away: Vec<bool>,
+}
+
+impl Shard {
+    pub(in crate::state) fn new(seed: u64, table: Table) -> Self {
+        let slots: Vec<Slot> = table.slots_after(None).collect();
+        let (by_user, timers, away) = Default::default();
+        let mut shard = Self { table, by_id: LevelIndex::new(seed), by_user, timers, away };
+        slots.into_iter().for_each(|slot| shard.enter(slot));
+        shard
+    }
+
+    pub(in crate::state) fn slot_of(&self, client_id: &str) -> Option<Slot> {
+        self.by_id.find(self.hash(client_id), |slot| self.table.id(slot) == client_id)
+    }
+
+    fn hash(&self, client_id: &str) -> u32 {
+        self.by_id.hash(0, client_id.as_bytes())
+    }
+
+    pub(in crate::state) fn get(&self, client_id: &str) -> Option<&Arc<SessionRecord>> {
+        self.table.at(self.slot_of(client_id)?)
+    }
+
+    /// To change anything but the user, the holder and the timers. A snapshot that is being written
+    /// keeps the record as it was.
+    pub(in crate::state) fn get_mut(&mut self, client_id: &str) -> Option<&mut SessionRecord> {
+        self.table.at_mut(self.slot_of(client_id)?)
+    }
+
+    /// To change the holder, or when something is due.
+    pub(in crate::state) fn change(
+        &mut self,
+        client_id: &str,
+        change: impl FnOnce(&mut SessionRecord),
+    ) {
+        let Some(slot) = self.slot_of(client_id) else { return };
+        let Some(record) = self.table.at_mut(slot) else { return };
+        let before = record.due_at();
+        change(record);
+        self.away[slot as usize] = record.holder.is_none() && !record.is_remnant();
+        let after = record.due_at();
+        if before != after {
+            self.move_timer(slot, before, after);
+        }
+    }
+
+    /// Sets a session's user. The text is shared with its identifier or with another session, if
+    /// they are equal.
+    pub(super) fn set_user(&mut self, client_id: &str, username: Option<&str>) {
+        let Some(slot) = self.slot_of(client_id) else { return };
+        let name_at = |slot| self.table.at(slot).and_then(|record| record.username.as_ref());
+        if name_at(slot).map(|name| &**name) == username {
+            return;
+        }
+        let namesake = UserHash::of(username).and_then(|it| self.by_user.slots_from(it, 0).next());
+        let known = namesake.and_then(name_at).cloned();
+        let Some(record) = self.table.at_mut(slot) else { return };
+        self.by_user.remove(record.username.as_deref(), slot);
+        self.by_user.insert(username, slot);
+        let mut texts = known.into_iter().chain([record.client_id.to_shared()]);
+        record.username =
+            username.map(|name| texts.find(|text| **text == *name).unwrap_or_else(|| name.into()));
+    }
+
+    fn move_timer(&mut self, slot: Slot, from: Millis, to: Millis) {
+        let (table, id) = (&self.table, self.table.id(slot));
+        let order = |sought: Millis| {
+            move |&(at, other): &(Millis, Slot)| {
+                at.cmp(&sought).then_with(|| table.id(other).cmp(id))
+            }
+        };
+        if from != Millis::NEVER {
+            self.timers.remove(order(from));
+        }
+        if to != Millis::NEVER {
+            self.timers.insert((to, slot), order(to));
+        }
+    }
+
+    pub(in crate::state) fn insert(&mut self, record: Arc<SessionRecord>) {
+        let slot = self.table.insert(record);
+        self.enter(slot);
+    }
+
+    fn enter(&mut self, slot: Slot) {
+        let Some(record) = self.table.at(slot) else { return };
+        self.by_id.insert(self.hash(record.client_id.as_str()), slot);
+        self.by_user.insert(record.username.as_deref(), slot);
+        self.away.resize(self.table.slot_count(), false);
+        self.away[slot as usize] = record.holder.is_none() && !record.is_remnant();
+        self.move_timer(slot, Millis::NEVER, record.due_at());
+    }
+
+    pub(in crate::state) fn remove(&mut self, slot: Slot) -> Option<Arc<SessionRecord>> {
+        self.move_timer(slot, self.table.at(slot)?.due_at(), Millis::NEVER);
+        let record = self.table.remove(slot)?;
+        self.by_id.remove(self.hash(record.client_id.as_str()), slot);
+        self.by_user.remove(record.username.as_deref(), slot);
+        self.away[slot as usize] = false;
+        Some(record)
+    }
+
+    /// Whether the slot has a session whose client is away.
+    pub(super) fn is_away(&self, slot: Slot) -> bool {
+        self.away[slot as usize]
+    }
+
+    /// All sessions, in the order of their Client Identifiers.
+    pub(in crate::state) fn iter(&self) -> impl Iterator<Item = &Arc<SessionRecord>> {
+        self.iter_after(None)
+    }
+
+    /// The sessions behind this Client Identifier, in the same order.
+    pub(in crate::state) fn iter_after(
+        &self,
+        id: Option<&str>,
+    ) -> impl Iterator<Item = &Arc<SessionRecord>> + use<'_> {
+        self.table.iter_after(id)
+    }
+
+    /// The sessions of these users, and perhaps of others, in an order of this node's own.
+    pub(super) fn of_users(
+        &self,
+        users: &BTreeSet<UserHash>,
+    ) -> impl Iterator<Item = &Arc<SessionRecord>> {
+        self.by_user.slots(users).filter_map(|slot| self.table.at(slot))
+    }
+
+    /// When something is due in a session next.
+    pub(in crate::state) fn next_due(&self) -> Option<Millis> {
+        self.timers.first().map(|(at, _)| *at)
+    }
+
+    /// A session in which something is due.
+    pub(in crate::state) fn due(&self, now: Millis) -> Option<SessionKey> {
+        let (_, slot) = self.timers.first().filter(|(at, _)| *at <= now)?;
+        Some(self.table.at(*slot)?.client_id.clone())
+    }
+
+    /// Puts a message into the queues of these Subscriptions, in which those of a session stand
+    /// together. `applied` gets the sessions whose worker is to be told, and those that lose messages.
+    pub(in crate::state) fn publish(
+        &mut self,
+        incoming: &Incoming<'_>,
+        matched: &[Holding],
+        applied: &mut SessionBatchResult,
+    ) -> KeepCount {
+        let mut kept = KeepCount::default();
+        for holdings in matched.chunk_by(|a, b| a.place == b.place) {
+            let Some(record) = self.table.at_mut(holdings[0].place.slot()) else { continue };
+            let holdings = holdings.iter().map(|holding| (holding.options, holding.id));
+            let Some(entry) = entry(&record.client_id, incoming, holdings) else { continue };
+            keep(record, entry, incoming, &mut kept, applied);
+        }
+        kept
+    }
+
+    /// Puts a message into the queue of one session.
+    pub(in crate::state) fn give(
+        &mut self,
+        client_id: &str,
+        entry: Entry,
+        incoming: &Incoming<'_>,
+        applied: &mut SessionBatchResult,
+    ) -> KeepCount {
+        let mut kept = KeepCount::default();
+        if let Some(record) = self.get_mut(client_id) {
+            keep(record, entry, incoming, &mut kept, applied);
+        }
+        kept
+    }
+}
+
+fn keep(
+    record: &mut SessionRecord,
+    mut entry: Entry,
+    incoming: &Incoming<'_>,
+    kept: &mut KeepCount,
+    applied: &mut SessionBatchResult,
+) {
+    if !record.has_room(entry.bytes(), incoming.limits) {
+        let (messages, bytes) = record.drop_expired(incoming.now, incoming.limits, applied);
+        kept.expired += messages;
+        kept.expired_bytes += bytes;
+        if messages == 0 || !record.has_room(entry.bytes(), incoming.limits) {
+            kept.full += 1;
+            // Another member of a group may have room.
+            if entry.share().is_none() {
+                record.dropped_full = record.dropped_full.saturating_add(1);
+                applied.note_undelivered(incoming.now, record, [incoming.message], Loss::QueueFull);
+                if !std::mem::replace(&mut record.is_dropping, true) {
+                    applied.drops.dropping.push(record.client_id.clone());
+                }
+            }
+            return;
+        }
+    }
+    entry.set_since(Since::at(incoming.now));
+    record.push(entry);
+    kept.sessions += 1;
+    if let Some(holder) = record.holder
+        && record.told_at != incoming.log_index
+    {
+        record.told_at = incoming.log_index;
+        applied.ready.push(Ready { holder, client_id: record.client_id.clone() });
+    }
+}
+
+/// What a session's matching Subscriptions make of a message; `None` when it gets none, or one of
+/// QoS 0, which the log does not carry. Spec: MQTT 5.0 section 3.3.4.
+pub(in crate::state) fn entry(
+    client_id: &SessionKey,
+    incoming: &Incoming<'_>,
+    matching: impl Iterator<Item = (SubscriptionOptions, Option<SubscriptionId>)>,
+) -> Option<Entry> {
+    let is_own = incoming.publisher == Some(client_id.as_str());
+    let (qos, retain, ids) =
+        terms(is_own, incoming.message.qos(), incoming.message.retain(), matching)?;
+    let ids = (!ids.is_empty()).then(|| ids.into());
+    Some(Entry::new(incoming.message, qos, retain).by(ids, None))
+}
+
+/// The QoS, RETAIN and Subscription Identifiers of such an entry.
+pub(super) fn terms(
+    is_own: bool,
+    published: QoS,
+    is_retained: bool,
+    matching: impl Iterator<Item = (SubscriptionOptions, Option<SubscriptionId>)>,
+) -> Option<(QoS, bool, Vec<SubscriptionId>)> {
+    let (mut qos, mut retain, mut ids) = (QoS::AtMostOnce, false, Vec::new());
+    for (options, id) in matching.filter(|(options, _)| !(is_own && options.no_local)) {
+        qos = qos.max(options.qos);
+        retain |= options.retain_as_published;
+        ids.extend(id);
+    }
+    let qos = qos.min(published);
+    (qos != QoS::AtMostOnce).then_some((qos, retain && is_retained, ids))
+}

@@ -1,0 +1,106 @@
+//! Durable sessions as of one moment, and as bytes. Pure.
+//!
+//! Layout, little endian: `[u32 length][control][u64 sessions]`, then per session `[u32 messages]`,
+//! those messages, which no session before it has, as they stand in files (`stored/record.rs`), and
+//! `[u32 length][session]`, from feature level 3 on with its claim behind it; a session's queue names a
+//! message by its place among all of them.
+//! Behind the sessions stand the delayed messages: `[u64 last number][u64 messages]`, then per
+//! message `[u32 length][message]`. What has a length in front is postcard. From feature level 5 on, the
+//! feeds follow (`feeds.rs`), and from level 7 on `[u32 length][broadcasts][u32 length][sweeps]` and the
+//! kept wills (`wills/table.rs`). Level 8 adds the streams (`streams/snapshot.rs`) and their readers.
+//! From level 8 on, `[u32 length][idempotency keys]` stands before the wills.
+//!
+//! With links, a session has no messages in front and an empty queue. Its queue follows it (`linked.rs`).
+
+mod earlier;
+mod feeds;
+mod form;
+mod linked;
+mod plain;
+mod read;
+mod write;
+
+use std::sync::Arc;
+
+use super::control::Control;
+use super::delayed::Delayed;
+use super::install::PreparedSessions;
+use super::sessions::broadcast::Broadcasts;
+use super::sessions::sweep::Sweeps;
+use super::sessions::table::Records;
+use super::store::SessionStore;
+use crate::state::feeds::FeedsState;
+use crate::state::streams::StreamsState;
+
+use form::ControlForm;
+pub use plain::PlainSession;
+
+/// Durable sessions as of one moment: cheap to take, expensive to write.
+#[derive(Debug, Clone, Default)]
+pub struct SessionsSnapshot {
+    control: ControlForm,
+    records: Records,
+    delayed: Delayed,
+    keys: super::keys::Keys,
+    broadcasts: Broadcasts,
+    sweeps: Sweeps,
+    feeds: FeedsState,
+    pub(crate) streams: StreamsState,
+    reading: super::consumer_groups::Reading,
+    wills: super::wills::Wills,
+}
+
+impl SessionStore {
+    /// The sessions as of now.
+    pub(crate) fn snapshot(&self) -> SessionsSnapshot {
+        let control = self.control();
+        let index = self.read_index();
+        let last = |(key, group): (&Arc<str>, &super::sessions::group::Group)| {
+            group.last.as_ref().map(|last| (Arc::clone(key), last.clone()))
+        };
+        let form = ControlForm {
+            attachments: control.attachments,
+            proposers: control.proposers.clone(),
+            turns: index.groups.iter().filter_map(last).collect(),
+        };
+        let (delayed, broadcasts) = (control.delayed.clone(), control.broadcasts.clone());
+        drop(index);
+        let records = Records(Arc::new(std::array::from_fn(|at| self.shard_at(at).table.clone())));
+        let feeds = self.feeds().state().clone();
+        SessionsSnapshot {
+            control: form,
+            records,
+            delayed,
+            keys: control.keys.clone(),
+            broadcasts,
+            sweeps: control.sweeps.clone(),
+            feeds,
+            streams: self.streams().snapshot(),
+            reading: self.reading().clone(),
+            wills: self.wills().clone(),
+        }
+    }
+
+    /// Builds what [`Self::swap`] needs. It takes long, and locks no session.
+    pub(crate) fn prepare(&self, snapshot: SessionsSnapshot) -> PreparedSessions {
+        let ControlForm { attachments, proposers, turns } = snapshot.control;
+        let SessionsSnapshot { records, delayed, broadcasts, sweeps, feeds, wills, .. } = snapshot;
+        let control = Control {
+            attachments,
+            proposers,
+            delayed,
+            broadcasts,
+            sweeps,
+            keys: snapshot.keys,
+            ..Control::default()
+        };
+        let queues = (feeds, snapshot.streams, snapshot.reading);
+        PreparedSessions::new(self.seed, control, records, turns, queues, wills)
+    }
+
+    /// Replaces everything by a snapshot's.
+    #[cfg(test)]
+    pub(crate) fn install(&self, snapshot: SessionsSnapshot) {
+        self.swap(self.prepare(snapshot));
+    }
+}

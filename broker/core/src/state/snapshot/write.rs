@@ -1,0 +1,125 @@
+//! Writes durable sessions. Pure.
+
+use std::collections::HashMap;
+use std::io;
+
+use super::SessionsSnapshot;
+use super::form::{ClaimedForm, form_of};
+use crate::cluster_state::Feature;
+use crate::stored::{MessageKey, Sink, StoredMessage};
+
+/// Places of messages that may stand in more than one queue.
+#[derive(Default)]
+pub(super) struct Places {
+    shared: HashMap<MessageKey, u32>,
+    next: u32,
+}
+
+impl Places {
+    /// The message's place, and whether it is a new one.
+    pub(super) fn of<Tag>(&mut self, message: &StoredMessage<Tag>) -> (u32, bool) {
+        let next = self.next;
+        // Most messages stand in one queue: those are not looked up.
+        let place = match message.is_shared() {
+            true => *self.shared.entry(message.key()).or_insert(next),
+            false => next,
+        };
+        self.next += u32::from(place == next);
+        (place, place == next)
+    }
+}
+
+impl SessionsSnapshot {
+    /// Writes the sessions as they stand at this feature level.
+    pub(crate) fn write(&self, sink: &mut Sink<'_>, feature_level: u16) -> io::Result<()> {
+        let has_claims = Feature::Claims.is_in(feature_level);
+        sink.put_part(&self.control)?;
+        sink.put(&(self.records.len() as u64).to_le_bytes())?;
+        let mut all = Places::default();
+        let (mut places, mut new) = (Vec::new(), Vec::new());
+        for record in &self.records {
+            places.clear();
+            for entry in record.queue.iter().take_while(|_| !sink.has_links()) {
+                let message = entry.stored();
+                places.push(message.map(|message| {
+                    let (place, is_new) = all.of(message);
+                    new.extend(is_new.then_some(message));
+                    place
+                }));
+            }
+            sink.put(&(new.len() as u32).to_le_bytes())?;
+            for message in new.drain(..) {
+                sink.put_message(message)?;
+            }
+            let (session, claim) = (form_of(record, &places), record.claim);
+            match has_claims {
+                true => sink.put_part(&ClaimedForm { session, claim })?,
+                false => sink.put_part(&session)?,
+            }
+            if sink.has_links() {
+                super::linked::write(record, sink)?;
+            }
+        }
+        self.write_delayed(sink)?;
+        if Feature::Feeds.is_in(feature_level) {
+            super::feeds::write(&self.feeds, sink)?;
+        }
+        if Feature::Broadcasts.is_in(feature_level) {
+            sink.put_part(&self.broadcasts)?;
+        }
+        if Feature::Sweeps.is_in(feature_level) {
+            sink.put_part(&self.sweeps)?;
+        }
+        if Feature::IdempotencyKeys.is_in(feature_level) {
+            sink.put_part(&self.keys)?;
+        }
+        if Feature::KeptWills.is_in(feature_level) {
+            self.wills.write(sink)?;
+        }
+        if Feature::Streams.is_in(feature_level) {
+            self.streams.write(sink)?;
+            super::feeds::write_places(&self.feeds, sink)?;
+            self.reading.write(sink)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn write_delayed(&self, sink: &mut Sink<'_>) -> io::Result<()> {
+        sink.put(&self.delayed.last().to_le_bytes())?;
+        sink.put(&(self.delayed.iter().count() as u64).to_le_bytes())?;
+        for one in self.delayed.iter() {
+            sink.put_part(&one)?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::state::testing::{Machine, session};
+    use crate::types::QoS;
+
+    /// Two sessions with messages, one of them for both, that lie in a file.
+    fn machine() -> Machine {
+        let mut machine = Machine::new();
+        for client in ["a", "b"] {
+            let attachment = machine.attach(client);
+            machine.subscribe(session(client, attachment), "both", QoS::AtLeastOnce);
+            machine.subscribe(session(client, attachment), client, QoS::AtLeastOnce);
+        }
+        for topic in ["a", "both", "b", "a"] {
+            machine.publish(topic, topic, QoS::AtLeastOnce);
+        }
+        machine.restore();
+        machine
+    }
+
+    #[test]
+    fn a_message_of_several_sessions_stands_in_a_snapshot_once() {
+        let machine = machine();
+        let written = machine.encoded();
+        let count = written.windows(4).filter(|bytes| bytes == b"both").count();
+        // Topic and payload, and what both sessions have subscribed to.
+        assert_eq!(count, 2 + 2);
+    }
+}

@@ -1,0 +1,72 @@
+//! Applies operations to streams. Deterministic: it never reads a stored message.
+
+use std::collections::BTreeMap;
+
+use crate::feed::{EVENTS_PREFIX, Stamp};
+use crate::router::Message;
+use crate::state::apply::Applying;
+use crate::state::streams::{StreamOperation, StreamSpec};
+use crate::state::{MessageForm, OperationOutcome, SessionStore};
+
+impl SessionStore {
+    /// The streams that want a client's message, and whether each has room for it. Nothing is stored.
+    #[must_use]
+    pub fn try_streams(&self, stamp: &Stamp, message: &Message) -> BTreeMap<String, bool> {
+        match message.topic() {
+            topic if topic.starts_with(EVENTS_PREFIX) => BTreeMap::new(),
+            topic => self.streams().try_offer(topic, stamp, MessageForm::of(message)),
+        }
+    }
+}
+
+impl Applying<'_> {
+    pub(in crate::state) fn change_streams(
+        &mut self,
+        operation: StreamOperation<'_>,
+    ) -> OperationOutcome {
+        match operation {
+            StreamOperation::Declare { serial, streams } => self.declare_streams(serial, streams),
+            StreamOperation::Rewrite { stream, first, checksum, body } => {
+                let messages = &**self.store.messages();
+                match self.store.streams().rewrite(stream, first, checksum, body.frame, messages) {
+                    true => OperationOutcome::Done,
+                    false => OperationOutcome::Stale,
+                }
+            }
+        }
+    }
+
+    fn declare_streams(&mut self, serial: u64, specs: Vec<StreamSpec>) -> OperationOutcome {
+        let earlier = self.store.streams().declare(serial, specs, self.store.feeds());
+        self.control.garbage.extend(earlier);
+        self.store.reading().groups.declare(self.store.streams(), self.now);
+        OperationOutcome::Done
+    }
+
+    /// Whether a stream wants the message and has no room for it. That stream counts the refusal.
+    pub(in crate::state) fn is_refused_by_stream(
+        &self,
+        topic: &str,
+        message: MessageForm<'_>,
+        stamp: &Stamp,
+    ) -> bool {
+        !self.store.streams().admit(topic, stamp, message)
+    }
+
+    /// Appends a message to its streams, and stamps it with its identifier. False if none keeps it.
+    pub(in crate::state) fn append(
+        &self,
+        topic: &str,
+        message: MessageForm<'_>,
+        stamp: &mut Stamp,
+    ) -> bool {
+        let (store, node) = (self.store, self.origin.node);
+        let next_id = || store.feeds().state().next_number(self.now);
+        let id =
+            store.streams().append(topic, (node, &*stamp), message, next_id, &**store.messages());
+        if let Some(id) = id.filter(|_| stamp.id == 0) {
+            (stamp.id, stamp.node) = (id, node);
+        }
+        id.is_some()
+    }
+}

@@ -1,0 +1,173 @@
+//! Streams: the messages of some topics, in one order and within a retention. Pure; workers read them
+//! while the cluster thread writes. See ADR 23.
+//!
+//! `write` has what log entries do, `read` what readers and the loader do, and `damage` the repairs.
+
+mod apply;
+#[cfg(test)]
+mod apply_test;
+mod chunk;
+mod damage;
+mod page;
+mod person;
+mod read;
+mod records;
+mod signal;
+mod snapshot;
+mod spec;
+mod stream;
+mod write;
+
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::task::{Poll, Waker};
+
+pub use chunk::{Body, Chunk, Health};
+pub use damage::AwaitRepair;
+pub use page::{Item, Page, Read};
+pub use person::STREAMS_SHARD;
+pub use spec::{GroupSpec, GroupStart, StreamOperation, StreamSpec};
+
+use crate::state::store::lock;
+use crate::topic::FilterTrie;
+use signal::Signal;
+use stream::Stream;
+
+/// The User Property that tells a reader a message's identifier.
+pub(crate) const ID_PROPERTY: &str = "stream-id";
+
+/// The offsets that a stream has.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Bounds {
+    /// Tells a stream from earlier ones of its name. Each counts its offsets from 0.
+    pub incarnation: u64,
+    /// The offset of the oldest message.
+    pub first: u64,
+    /// The offset of the next message.
+    pub end: u64,
+    /// The identifier of the latest message; 0 before the first.
+    pub last_id: u64,
+}
+
+/// What a stream holds. The same on all brokers.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct StreamStats {
+    /// Its offsets.
+    pub bounds: Bounds,
+    /// Its messages, without the erased ones.
+    pub messages: u64,
+    /// Their bytes.
+    pub bytes: u64,
+    /// As [`StreamSpec::bytes_max`].
+    pub bytes_max: u64,
+    /// The identifier of the oldest.
+    pub oldest_id: Option<u64>,
+    /// Messages that found no room.
+    pub refused: u64,
+    /// Whether it was too full for the latest message, and still is.
+    pub is_refusing: bool,
+}
+
+/// The replicated part of all streams. A clone costs the same at any length.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct StreamsState {
+    /// The serial of the records that the streams were declared from.
+    serial: u64,
+    /// How many streams were ever created.
+    incarnations: u64,
+    /// Sorted by name.
+    streams: Vec<Stream>,
+    /// Only in the copy for a backup.
+    pub(crate) repairs: Option<Arc<dyn AwaitRepair>>,
+}
+
+impl StreamsState {
+    fn position(&self, name: &str) -> Option<usize> {
+        self.streams.binary_search_by(|stream| (*stream.name).cmp(name)).ok()
+    }
+
+    fn get(&self, name: &str) -> Option<&Stream> {
+        self.position(name).map(|position| &self.streams[position])
+    }
+}
+
+#[derive(Debug, Default)]
+struct Inner {
+    state: StreamsState,
+    /// Positions in [`StreamsState::streams`]; `None` without streams.
+    filters: Option<Arc<FilterTrie<usize>>>,
+    /// The positions for the latest topic. It is kept for its memory.
+    matched: Vec<usize>,
+}
+
+/// All streams as of the last applied log entry.
+#[derive(Debug, Default)]
+pub struct StreamStore {
+    inner: Mutex<Inner>,
+    has_streams: AtomicBool,
+    /// Readers are yet to hear of the batch that is being applied.
+    has_news: AtomicBool,
+    changes: Signal,
+    /// Chunks for the loader, and its signal.
+    wanted: Mutex<VecDeque<Weak<Chunk>>>,
+    wishes: Signal,
+    /// Rises when a chunk may need a repair.
+    doubts: Signal,
+    damaged: AtomicU64,
+    repaired: AtomicU64,
+}
+
+impl StreamStore {
+    /// Whether no stream is declared. It takes no lock.
+    #[inline]
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        !self.has_streams.load(Ordering::Acquire)
+    }
+
+    /// The declared streams, sorted by name.
+    #[must_use]
+    pub fn specs(&self) -> Vec<StreamSpec> {
+        self.inner().state.streams.iter().map(|stream| stream.head.spec.clone()).collect()
+    }
+
+    /// `None` if there is no such stream.
+    #[must_use]
+    pub fn bounds(&self, name: &str) -> Option<Bounds> {
+        self.inner().state.get(name).map(Stream::bounds)
+    }
+
+    /// `None` if there is no such stream.
+    #[must_use]
+    pub fn stats(&self, name: &str) -> Option<StreamStats> {
+        self.inner().state.get(name).map(Stream::stats)
+    }
+
+    /// The chunks of all streams, and the bytes of all their messages.
+    #[must_use]
+    pub fn totals(&self) -> (u64, u64) {
+        self.inner().state.streams.iter().fold((0, 0), |(chunks, bytes), stream| {
+            (chunks + stream.chunks.size() as u64, bytes + stream.bytes())
+        })
+    }
+
+    /// Rises whenever [`Self::read`] may give another answer. Take it before the read.
+    #[must_use]
+    pub fn changes(&self) -> u64 {
+        self.changes.count()
+    }
+
+    /// [`Self::changes`], once it differs from `seen`.
+    pub fn poll_changed(&self, seen: u64, waker: &Waker) -> Poll<u64> {
+        self.changes.poll(seen, waker)
+    }
+
+    pub(crate) fn snapshot(&self) -> StreamsState {
+        self.inner().state.clone()
+    }
+
+    fn inner(&self) -> MutexGuard<'_, Inner> {
+        lock(&self.inner)
+    }
+}

@@ -1,0 +1,130 @@
+//! What a reader gets of a stream. Pure.
+
+use std::sync::Arc;
+
+use super::records::Records;
+use crate::codec::packet::Publish;
+use crate::codec::publish_topic;
+use crate::feed::Stamp;
+use crate::router::{Message, decode_at_rest};
+use crate::state::MessageForm;
+use crate::types::{Millis, NodeId, QoS};
+
+/// What a stream has at an offset.
+#[derive(Debug, Clone)]
+pub enum Read {
+    /// The messages from there on, or the first of them.
+    Page(Page),
+    /// Nothing yet.
+    End,
+    /// The message is on its way from the disk or from a peer. Read again after the next change.
+    Loading,
+    /// The message is beyond the retention, or lost on all brokers. Go on at this offset.
+    Overtaken(u64),
+    /// There is no such stream.
+    Gone,
+}
+
+/// Messages in memory that all readers share. It may hold 256 KiB, so a reader that waits drops it.
+#[derive(Debug, Clone)]
+pub struct Page {
+    pub(super) body: Arc<Message>,
+    pub(super) incarnation: u64,
+    /// The offset of the body's first record.
+    pub(super) first: u64,
+    /// The records before the offset that was asked for.
+    pub(super) skipped: usize,
+}
+
+impl Page {
+    /// The messages in order, without the erased ones. Some may have expired.
+    pub fn iter(&self) -> impl Iterator<Item = Item<'_>> {
+        let records = self.records();
+        (self.skipped..records.count()).filter_map(move |at| records.item(self.first, at))
+    }
+
+    /// The offset behind the page.
+    #[must_use]
+    pub fn end(&self) -> u64 {
+        self.first + self.records().count() as u64
+    }
+
+    /// As [`super::Bounds::incarnation`].
+    #[must_use]
+    pub const fn incarnation(&self) -> u64 {
+        self.incarnation
+    }
+
+    pub(super) fn records(&self) -> Records<'_> {
+        Records::of(self.body.frame())
+    }
+}
+
+/// A message of a stream.
+#[derive(Debug, Clone, Copy)]
+pub struct Item<'a> {
+    /// How many messages the stream took before it.
+    pub offset: u64,
+    /// Its identifier, about the Unix time in microseconds. Identifiers rise, with gaps.
+    pub id: u64,
+    /// When its Message Expiry Interval ends.
+    pub expires_at: Millis,
+    pub(super) node: NodeId,
+    pub(super) qos: QoS,
+    pub(super) retain: bool,
+    pub(super) frame: &'a [u8],
+    pub(super) stamp: &'a [u8],
+}
+
+impl<'a> Item<'a> {
+    /// The Topic Name.
+    #[inline]
+    #[must_use]
+    pub fn topic(&self) -> &'a str {
+        publish_topic(self.frame).unwrap_or_default()
+    }
+
+    /// As [`Message::publish`].
+    #[inline]
+    #[must_use]
+    pub fn publish(&self) -> Option<Publish<'a>> {
+        Some(Publish { qos: self.qos, retain: self.retain, ..decode_at_rest(self.frame)? })
+    }
+
+    /// The message as an operation holds it.
+    #[must_use]
+    pub const fn form(&self) -> MessageForm<'a> {
+        let Self { qos, retain, expires_at, frame, .. } = *self;
+        MessageForm { qos, retain, expires_at, frame }
+    }
+
+    /// A copy of the message.
+    #[must_use]
+    pub fn message(&self) -> Message {
+        self.form().message()
+    }
+
+    /// As [`Message::bytes`].
+    #[must_use]
+    pub const fn bytes(&self) -> usize {
+        self.frame.len()
+    }
+
+    /// The publisher's Client Identifier.
+    #[must_use]
+    pub fn client_id(&self) -> &'a str {
+        self.publisher().0
+    }
+
+    /// Client Identifier and user name, from the first fields of the stamp.
+    pub(super) fn publisher(&self) -> (&'a str, Option<&'a str>) {
+        postcard::from_bytes::<(u64, _)>(self.stamp).map_or(("", None), |(_, publisher)| publisher)
+    }
+
+    /// Where the message comes from.
+    #[must_use]
+    pub fn stamp(&self) -> Stamp {
+        let stamp: Stamp = postcard::from_bytes(self.stamp).unwrap_or_default();
+        if stamp.id == 0 { Stamp { id: self.id, node: self.node, ..stamp } } else { stamp }
+    }
+}

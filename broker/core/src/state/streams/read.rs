@@ -1,0 +1,118 @@
+//! Reads streams without a wait for the disk. What lies in a file is left to the loader. Pure.
+
+use std::sync::{Arc, Weak};
+use std::task::{Poll, Waker};
+
+use super::stream::Stream;
+use super::{Body, Chunk, Health, Page, Read, StreamStore};
+use crate::state::store::lock;
+use crate::types::Millis;
+
+/// Bytes of the tail that one read copies. Sharing it would make the writer copy all of it.
+const TAIL_PAGE_BYTES: usize = 16 << 10;
+
+/// Chunks that are loaded ahead of a reader, while the loader has no more than that to do.
+const AHEAD: usize = 4;
+
+/// Chunks that wait for the loader. A reader beyond that asks again after the next load.
+const WANTED_MAX: usize = 4_096;
+
+impl StreamStore {
+    /// An offset at or shortly before the first message with at least this identifier; the end if there
+    /// is none. All brokers give the same answer.
+    #[must_use]
+    pub fn seek(&self, name: &str, id: u64) -> Option<u64> {
+        self.inner().state.get(name).map(|stream| stream.seek(id))
+    }
+
+    /// About the identifier of the first message from an offset on; `None` at the end.
+    #[must_use]
+    pub fn id_near(&self, name: &str, offset: u64) -> Option<u64> {
+        let inner = self.inner();
+        let stream = inner.state.get(name)?;
+        let Some(chunk) = stream.chunks_from(offset).next() else {
+            let at = offset.min(stream.bounds().end).saturating_sub(stream.head.sealed);
+            return stream.tail.read().id(at as usize);
+        };
+        let (head, at) = (chunk.head, offset.saturating_sub(chunk.head.first));
+        let step = head.last_id.saturating_sub(head.first_id) / u64::from(head.count.max(2) - 1);
+        Some(head.first_id + step * at)
+    }
+
+    /// What a stream has at an offset. It never reads a file.
+    #[must_use]
+    pub fn read(&self, name: &str, offset: u64, now: Millis) -> Read {
+        let inner = self.inner();
+        let Some(stream) = inner.state.get(name) else { return Read::Gone };
+        let (bounds, least_id) = (stream.bounds(), stream.least_id(now));
+        let incarnation = bounds.incarnation;
+        if offset >= bounds.end {
+            return Read::End;
+        }
+        if let Some(at) = offset.checked_sub(stream.head.sealed).map(|at| at as usize) {
+            let tail = stream.tail.read();
+            if tail.id(at) >= Some(least_id) {
+                let body = tail.body(tail.within(at, TAIL_PAGE_BYTES));
+                return Read::Page(Page { body, incarnation, first: offset, skipped: 0 });
+            }
+        }
+        let is_kept = |it: &&Arc<Chunk>| it.head.first <= offset && it.head.last_id >= least_id;
+        let Some(chunk) = stream.chunks_from(offset).next().filter(is_kept) else {
+            return Read::Overtaken(stream.seek(least_id));
+        };
+        let Some(body) = chunk.in_memory() else {
+            if chunk.health() == Health::Lost {
+                return Read::Overtaken(chunk.head.end());
+            }
+            self.want(chunk, WANTED_MAX);
+            return Read::Loading;
+        };
+        let first = chunk.head.first;
+        if offset == first {
+            self.read_ahead(stream, chunk.head.end());
+        }
+        let page = Page { body, incarnation, first, skipped: (offset - first) as usize };
+        match page.records().count_below(least_id) {
+            old if old > page.skipped => Read::Overtaken(first + old as u64),
+            _ => Read::Page(page),
+        }
+    }
+
+    fn read_ahead(&self, stream: &Stream, offset: u64) {
+        let next = stream.chunks_from(offset).take(AHEAD);
+        next.filter(|chunk| chunk.in_memory().is_none()).for_each(|chunk| self.want(chunk, AHEAD));
+    }
+
+    fn want(&self, chunk: &Arc<Chunk>, waiting_max: usize) {
+        let mut wanted = lock(&self.wanted);
+        if wanted.len() < waiting_max && chunk.want() {
+            wanted.push_back(Arc::downgrade(chunk));
+            self.wishes.raise();
+        }
+    }
+
+    /// Ready while [`Self::load_wanted`] has something to do.
+    pub fn poll_wanted(&self, waker: &Waker) -> Poll<()> {
+        let seen = self.wishes.count();
+        let is_idle = lock(&self.wanted).is_empty();
+        if is_idle { self.wishes.poll(seen, waker).map(drop) } else { Poll::Ready(()) }
+    }
+
+    /// Reads the chunks that readers wait for, up to the one that reaches `bytes_max`. Readers find each
+    /// while its body lives. Blocks.
+    #[must_use]
+    pub fn load_wanted(&self, bytes_max: usize) -> Vec<Body> {
+        let next = || lock(&self.wanted).pop_front();
+        let (mut bodies, mut bytes) = (Vec::new(), 0);
+        while bytes < bytes_max
+            && let Some(wanted) = next()
+        {
+            if let Some(body) = Weak::upgrade(&wanted).and_then(|chunk| self.load(&chunk).ok()) {
+                bytes += body.bytes().len();
+                bodies.push(body);
+            }
+            self.changes.raise();
+        }
+        bodies
+    }
+}

@@ -1,0 +1,236 @@
+//! One stream: sealed chunks, an open tail, and its retention. Deterministic: it reads no file.
+
+use std::sync::Arc;
+
+use rpds::RedBlackTreeMapSync;
+use serde::{Deserialize, Serialize};
+
+use super::chunk::{Chunk, ChunkHead};
+use super::records::{OpenRecords, Records, body_of};
+use super::{Bounds, StreamSpec, StreamStats};
+use crate::feed::Stamp;
+use crate::router::Message;
+use crate::state::MessageForm;
+use crate::state::feeds::NUMBERS_PER_MILLI;
+use crate::stored::{MessageStore, StoredMessage};
+use crate::types::{Millis, NodeId};
+
+/// Most bytes of a chunk with several messages.
+const CHUNK_BYTES_MAX: u64 = 256 << 10;
+
+/// Retention drops whole chunks, so one spans at most this part of the bytes and of the age.
+const CHUNKS_MIN: u64 = 16;
+
+/// Chunks that one message may push out. An `Expire` drops the rest.
+const PUSHED_OUT_MAX: usize = 64;
+
+/// A stream without its messages. Snapshots hold this form.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(super) struct StreamHead {
+    pub(super) spec: StreamSpec,
+    pub(super) incarnation: u64,
+    /// The offset at which the tail begins.
+    pub(super) sealed: u64,
+    pub(super) last_id: u64,
+    pub(super) refused: u64,
+    /// It has refused a message, and has made no room since.
+    pub(super) is_refusing: bool,
+}
+
+/// A message on its way into streams.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Arrival<'a> {
+    pub(super) id: u64,
+    pub(super) node: NodeId,
+    pub(super) stamp: &'a Stamp,
+    pub(super) message: MessageForm<'a>,
+    pub(super) bytes: u64,
+}
+
+/// A clone for a snapshot shares all messages.
+#[derive(Debug, Clone)]
+pub(super) struct Stream {
+    pub(super) head: StreamHead,
+    pub(super) name: Arc<str>,
+    /// By the offset behind each.
+    pub(super) chunks: RedBlackTreeMapSync<u64, Arc<Chunk>>,
+    pub(super) tail: Arc<OpenRecords>,
+    sealed_bytes: u64,
+    sealed_messages: u64,
+}
+
+impl Stream {
+    pub(super) fn new(head: StreamHead) -> Self {
+        let (name, chunks) = (head.spec.name.as_str().into(), RedBlackTreeMapSync::new_sync());
+        Self { head, name, chunks, tail: Arc::default(), sealed_bytes: 0, sealed_messages: 0 }
+    }
+
+    fn oldest(&self) -> Option<&ChunkHead> {
+        self.chunks.first().map(|(_, chunk)| &chunk.head)
+    }
+
+    pub(super) fn bytes(&self) -> u64 {
+        self.sealed_bytes + self.tail.read().bytes()
+    }
+
+    pub(super) fn bounds(&self) -> Bounds {
+        let StreamHead { incarnation, sealed, last_id, .. } = self.head;
+        let first = self.oldest().map_or(sealed, |oldest| oldest.first);
+        Bounds { incarnation, first, end: sealed + self.tail.read().count() as u64, last_id }
+    }
+
+    pub(super) fn stats(&self) -> StreamStats {
+        let tail = self.tail.read();
+        StreamStats {
+            bounds: self.bounds(),
+            messages: self.sealed_messages + tail.count() as u64 - tail.erased(),
+            bytes: self.bytes(),
+            bytes_max: self.head.spec.bytes_max,
+            oldest_id: self.oldest().map(|oldest| oldest.first_id).or_else(|| tail.id(0)),
+            refused: self.head.refused,
+            is_refusing: self.head.is_refusing,
+        }
+    }
+
+    /// The chunks that end behind an offset.
+    pub(super) fn chunks_from(&self, offset: u64) -> impl Iterator<Item = &Arc<Chunk>> {
+        self.chunks.range(offset.saturating_add(1)..).map(|(_, chunk)| chunk)
+    }
+
+    /// The offset of the first message with at least this identifier, or that of its chunk.
+    pub(super) fn seek(&self, id: u64) -> u64 {
+        let (mut low, mut high) = (self.bounds().first, self.head.sealed);
+        while low < high
+            && let Some(chunk) = self.chunks_from(low.midpoint(high)).next()
+        {
+            match chunk.head.last_id < id {
+                true => low = chunk.head.end(),
+                false => high = chunk.head.first,
+            }
+        }
+        low + self.tail.read().count_below(id) as u64
+    }
+
+    /// Messages with a lower identifier are past the age.
+    pub(super) fn least_id(&self, now: Millis) -> u64 {
+        let last_old = self.head.spec.age_millis_max.and_then(|age| now.0.checked_sub(age));
+        last_old.map_or(0, |at| at.saturating_add(1).saturating_mul(NUMBERS_PER_MILLI))
+    }
+
+    /// Whether it keeps a message of so many bytes, if need be in place of older ones.
+    pub(super) fn takes(&self, bytes: u64) -> bool {
+        let staying = if self.head.spec.refuses { self.bytes() } else { 0 };
+        staying + bytes <= self.head.spec.bytes_max
+    }
+
+    /// As [`Self::takes`], and counts a refusal.
+    pub(super) fn admit(&mut self, bytes: u64) -> bool {
+        let is_taken = self.takes(bytes);
+        self.head.refused += u64::from(!is_taken);
+        if bytes <= self.head.spec.bytes_max {
+            self.head.is_refusing = !is_taken;
+        }
+        is_taken
+    }
+
+    /// Adds a message that it takes.
+    pub(super) fn append(&mut self, arrival: Arrival<'_>, messages: &dyn MessageStore) {
+        let Arrival { id, node, stamp, message, bytes } = arrival;
+        let StreamSpec { bytes_max, age_millis_max, .. } = self.head.spec;
+        let (tail, chunk_bytes) = (self.tail.read(), CHUNK_BYTES_MAX.min(bytes_max / CHUNKS_MIN));
+        let span_millis = tail.id(0).map(|first| id.saturating_sub(first) / NUMBERS_PER_MILLI);
+        let is_long = |span| age_millis_max.is_some_and(|age| span > age / CHUNKS_MIN);
+        if span_millis.is_some_and(|span| is_long(span) || tail.bytes() + bytes > chunk_bytes) {
+            self.seal(messages);
+        }
+        Arc::make_mut(&mut self.tail).push(id, node, stamp, message);
+        self.head.last_id = id;
+        if bytes >= chunk_bytes {
+            self.seal(messages);
+        }
+        for _ in 0..PUSHED_OUT_MAX {
+            if !self.is_over() {
+                break;
+            }
+            self.drop_oldest();
+        }
+    }
+
+    fn seal(&mut self, messages: &dyn MessageStore) {
+        self.head.sealed = self.keep(self.head.sealed, self.tail.body(), messages);
+        Arc::make_mut(&mut self.tail).clear(CHUNK_BYTES_MAX as usize);
+    }
+
+    /// Adds a chunk, and gives the offset behind it.
+    fn keep(&mut self, first: u64, body: Arc<Message>, messages: &dyn MessageStore) -> u64 {
+        let head = ChunkHead::of(first, body.frame());
+        self.insert(head, Some(messages.keep(body)));
+        head.end()
+    }
+
+    pub(super) fn insert(&mut self, head: ChunkHead, stored: Option<StoredMessage>) {
+        let chunk = Chunk::new(Arc::clone(&self.name), head, stored);
+        self.sealed_bytes += u64::from(head.bytes);
+        self.sealed_messages += u64::from(chunk.messages());
+        self.chunks.insert_mut(head.end(), Arc::new(chunk));
+    }
+
+    fn remove(&mut self, end: u64) {
+        let Some(chunk) = self.chunks.get(&end) else { return };
+        self.sealed_bytes -= u64::from(chunk.head.bytes);
+        self.sealed_messages -= u64::from(chunk.messages());
+        self.chunks.remove_mut(&end);
+    }
+
+    /// A stream that refuses keeps what it has acknowledged, also below a lowered limit.
+    fn is_over(&self) -> bool {
+        !self.head.spec.refuses && self.bytes() > self.head.spec.bytes_max
+    }
+
+    /// When [`Self::drop_oldest`] is due.
+    pub(super) fn next_due(&self) -> Option<Millis> {
+        if self.is_over() {
+            return Some(Millis(0));
+        }
+        let age = self.head.spec.age_millis_max.filter(|_| self.bytes() > 0)?;
+        let last_id = self.oldest().map_or(self.head.last_id, |oldest| oldest.last_id);
+        Some(Millis((last_id / NUMBERS_PER_MILLI).saturating_add(age)))
+    }
+
+    /// Drops the first chunk, or the tail if there is none.
+    pub(super) fn drop_oldest(&mut self) {
+        self.head.is_refusing = false;
+        match self.oldest().map(ChunkHead::end) {
+            Some(end) => self.remove(end),
+            None => self.head.sealed += std::mem::take(&mut self.tail).read().count() as u64,
+        }
+    }
+
+    /// See [`StreamOperation::Rewrite`](super::StreamOperation::Rewrite). False if it is stale.
+    pub(super) fn rewrite(
+        &mut self,
+        first: u64,
+        checksum: u32,
+        body: &[u8],
+        messages: &dyn MessageStore,
+    ) -> bool {
+        let (new, tail) = (Records::of(body), self.tail.read());
+        let end = first.saturating_add(new.count() as u64);
+        let is_it =
+            |chunk: &Arc<Chunk>| (chunk.head.first, chunk.head.checksum) == (first, checksum);
+        if self.chunks.get(&end).is_some_and(is_it) {
+            self.remove(end);
+            self.keep(first, body_of(body), messages);
+            return true;
+        }
+        let is_in_tail = first == self.head.sealed
+            && new.count() <= tail.count()
+            && crc32fast::hash(tail.body(0..new.count()).frame()) == checksum;
+        if is_in_tail {
+            let mut rewritten = OpenRecords::from(new);
+            rewritten.copy(tail, new.count()..tail.count());
+            self.tail = Arc::new(rewritten);
+        }
+        is_in_tail
+    }
+}

@@ -1,0 +1,171 @@
+//! What log entries and snapshots do to streams. Deterministic.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use super::records::bytes_of;
+use super::stream::{Arrival, Stream, StreamHead};
+use super::{Inner, StreamSpec, StreamStore, StreamsState};
+use crate::feed::Stamp;
+use crate::state::feeds::FeedStore;
+use crate::state::{Garbage, MessageForm};
+use crate::stored::MessageStore;
+use crate::topic::FilterTrie;
+use crate::types::{Millis, NodeId};
+
+/// Chunks that one step of retention drops.
+const TRIMMED_MAX: usize = 1_024;
+
+impl StreamStore {
+    /// Replaces the set of streams, and returns the earlier state.
+    pub(crate) fn declare(
+        &self,
+        serial: u64,
+        mut specs: Vec<StreamSpec>,
+        feeds: &FeedStore,
+    ) -> Option<Garbage> {
+        let earlier = Some(self.snapshot()).filter(|earlier| earlier.serial <= serial)?;
+        specs.sort_by(|a, b| a.name.cmp(&b.name));
+        specs.dedup_by(|a, b| a.name == b.name);
+        let mut incarnations = earlier.incarnations;
+        let declared = specs.into_iter().map(|spec| match earlier.get(&spec.name).cloned() {
+            Some(mut stream) => {
+                let head = &mut stream.head;
+                head.is_refusing &= spec.refuses && spec.bytes_max <= head.spec.bytes_max;
+                head.spec = spec;
+                stream
+            }
+            None => {
+                incarnations += 1;
+                Stream::new(StreamHead { spec, incarnation: incarnations, ..StreamHead::default() })
+            }
+        });
+        let streams = declared.collect();
+        Some(self.replace(StreamsState { serial, incarnations, streams, repairs: None }, feeds))
+    }
+
+    /// Replaces everything, and returns the earlier state. Routes learn of the filters from `feeds`.
+    pub(crate) fn replace(&self, state: StreamsState, feeds: &FeedStore) -> Garbage {
+        let mut filters = FilterTrie::new();
+        for (position, stream) in state.streams.iter().enumerate() {
+            stream.head.spec.filters.iter().for_each(|filter| filters.insert(filter, position));
+        }
+        let filters = (!state.streams.is_empty()).then(|| Arc::new(filters));
+        feeds.index_streams(filters.clone());
+        self.has_streams.store(filters.is_some(), Ordering::Release);
+        let inner = Inner { state, filters, matched: Vec::new() };
+        let earlier = std::mem::replace(&mut *self.inner(), inner);
+        self.changes.raise();
+        self.look_for_damage();
+        Box::new(earlier)
+    }
+
+    /// Visits each stream that wants a message, with the bytes that the message takes.
+    fn for_each_wanting(
+        &self,
+        topic: &str,
+        stamp: &Stamp,
+        message: MessageForm<'_>,
+        mut visit: impl FnMut(&mut Stream, u64),
+    ) {
+        if self.is_empty() {
+            return;
+        }
+        let Inner { state, filters: Some(filters), matched } = &mut *self.inner() else { return };
+        matched.clear();
+        filters.for_each_match(topic, |position| matched.push(*position));
+        matched.sort_unstable();
+        matched.dedup();
+        for position in matched {
+            visit(&mut state.streams[*position], bytes_of(stamp, message));
+        }
+    }
+
+    /// The streams that want a message, and whether each has room for it.
+    pub(crate) fn try_offer(
+        &self,
+        topic: &str,
+        stamp: &Stamp,
+        message: MessageForm<'_>,
+    ) -> BTreeMap<String, bool> {
+        let mut wanting = BTreeMap::new();
+        self.for_each_wanting(topic, stamp, message, |stream, bytes| {
+            wanting.insert(stream.head.spec.name.clone(), stream.takes(bytes));
+        });
+        wanting
+    }
+
+    /// Whether all streams that want a message have room for it. The others count a refusal.
+    pub(crate) fn admit(&self, topic: &str, stamp: &Stamp, message: MessageForm<'_>) -> bool {
+        let mut is_taken = true;
+        self.for_each_wanting(topic, stamp, message, |stream, bytes| {
+            is_taken &= stream.admit(bytes)
+        });
+        is_taken
+    }
+
+    /// Appends a message to the streams that want it and have room. Returns its identifier, if any did.
+    pub(crate) fn append(
+        &self,
+        topic: &str,
+        (node, stamp): (NodeId, &Stamp),
+        message: MessageForm<'_>,
+        next_id: impl Fn() -> u64,
+        messages: &dyn MessageStore,
+    ) -> Option<u64> {
+        let mut given = None;
+        self.for_each_wanting(topic, stamp, message, |stream, bytes| {
+            if stream.admit(bytes) {
+                let id = *given.get_or_insert_with(&next_id);
+                stream.append(Arrival { id, node, stamp, message, bytes }, messages);
+                self.note_change();
+            }
+        });
+        given
+    }
+
+    /// See [`StreamOperation::Rewrite`](super::StreamOperation::Rewrite). False if it is stale.
+    pub(crate) fn rewrite(
+        &self,
+        name: &str,
+        first: u64,
+        checksum: u32,
+        body: &[u8],
+        messages: &dyn MessageStore,
+    ) -> bool {
+        self.note_change();
+        let state = &mut self.inner().state;
+        let position = state.position(name);
+        position.is_some_and(|at| state.streams[at].rewrite(first, checksum, body, messages))
+    }
+
+    /// When [`Self::trim`] has something to do.
+    pub(crate) fn next_due(&self) -> Option<Millis> {
+        self.inner().state.streams.iter().filter_map(Stream::next_due).min()
+    }
+
+    /// One step of retention.
+    pub(crate) fn trim(&self, now: Millis) {
+        let mut left = TRIMMED_MAX;
+        for stream in &mut self.inner().state.streams {
+            while left > 0 && stream.next_due().is_some_and(|at| at <= now) {
+                stream.drop_oldest();
+                left -= 1;
+                self.note_change();
+            }
+        }
+    }
+
+    /// Has [`Self::changes`] rise at the end of the batch.
+    pub(crate) fn note_change(&self) {
+        self.has_news.store(true, Ordering::Relaxed);
+    }
+
+    /// Wakes the readers once for a whole batch.
+    pub(crate) fn end_batch(&self) {
+        if self.has_news.swap(false, Ordering::Relaxed) {
+            self.changes.raise();
+        }
+    }
+}

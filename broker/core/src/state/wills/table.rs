@@ -1,0 +1,169 @@
+//! The table of kept wills. Pure. A clone shares the entries, so a snapshot takes no time.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::Bound;
+use std::sync::Arc;
+
+use rpds::RedBlackTreeMapSync;
+use serde::{Deserialize, Serialize};
+
+use crate::router::Message;
+use crate::state::SessionHolder;
+use crate::stored::{RangeReader, Sink};
+use crate::types::{Claim, ClientId};
+
+/// What a will takes of memory beside its message and its names.
+const WILL_BYTES: u64 = 256;
+
+/// Most wills that one step publishes.
+pub(super) const STEP_WILLS_MAX: usize = 1_000;
+
+/// Bytes of wills at which a step ends.
+const STEP_BYTES: u64 = 1 << 20;
+
+/// Most wills that one step looks at.
+pub(super) const STEP_LOOKS_MAX: usize = 10_000;
+
+/// The will of one connection.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct Kept {
+    pub(super) claim: Claim,
+    pub(super) username: Option<Arc<str>>,
+    pub(super) message: Arc<Message>,
+    pub(super) message_expiry_seconds: Option<u32>,
+    /// The number of its [`Owner`].
+    pub(super) owner: u64,
+    /// Whether it has called off the will of an earlier connection.
+    pub(super) has_replaced: bool,
+}
+
+impl Kept {
+    pub(super) fn bytes(&self, client_id: &str) -> u64 {
+        let names = client_id.len() + self.username.as_deref().map_or(0, str::len);
+        WILL_BYTES + (names + self.message.bytes()) as u64
+    }
+}
+
+/// A worker that has wills. One that comes back after it counted as gone becomes a new owner.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+struct Owner {
+    holder: SessionHolder,
+    wills: u64,
+    is_gone: bool,
+}
+
+/// At most one will for each Client Identifier. An *orphan* is a will whose owner has gone.
+#[derive(Debug, Clone, Default)]
+pub(in crate::state) struct Wills {
+    kept: RedBlackTreeMapSync<ClientId, Kept>,
+    owners: BTreeMap<u64, Owner>,
+    /// Where the search for orphans goes on.
+    cursor: Option<ClientId>,
+    bytes: u64,
+}
+
+impl Wills {
+    /// Wills, and their bytes.
+    pub(super) fn totals(&self) -> (u64, u64) {
+        (self.kept.size() as u64, self.bytes)
+    }
+
+    pub(super) fn get(&self, client_id: &str) -> Option<(&Kept, SessionHolder)> {
+        let kept = self.kept.get(client_id)?;
+        Some((kept, self.owners.get(&kept.owner)?.holder))
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&ClientId, &Kept)> {
+        self.kept.iter()
+    }
+
+    /// The number under which a worker's next will is kept.
+    pub(super) fn owner_of(&self, holder: SessionHolder) -> u64 {
+        let known = self.owners.iter().find(|(_, it)| it.holder == holder && !it.is_gone);
+        let next = || self.owners.last_key_value().map_or(0, |(number, _)| number + 1);
+        known.map_or_else(next, |(number, _)| *number)
+    }
+
+    /// Adds the will of a client that has none here.
+    pub(super) fn insert(&mut self, client_id: &str, holder: SessionHolder, kept: Kept) {
+        let new = Owner { holder, wills: 0, is_gone: false };
+        self.owners.entry(kept.owner).or_insert(new).wills += 1;
+        self.bytes += kept.bytes(client_id);
+        self.kept.insert_mut(ClientId::new(client_id), kept);
+    }
+
+    /// Takes the client's will out, unless it is of a newer claim.
+    pub(super) fn remove(
+        &mut self,
+        client_id: &str,
+        claim: Claim,
+    ) -> Option<(Kept, SessionHolder)> {
+        let kept = self.kept.get(client_id).filter(|kept| kept.claim <= claim)?.clone();
+        self.kept.remove_mut(client_id);
+        self.bytes -= kept.bytes(client_id);
+        let owner = self.owners.get_mut(&kept.owner)?;
+        let holder = owner.holder;
+        owner.wills -= 1;
+        if owner.wills == 0 {
+            self.owners.remove(&kept.owner);
+        }
+        Some((kept, holder))
+    }
+
+    /// The workers that have wills and don't count as gone.
+    pub(in crate::state) fn holders(&self) -> impl Iterator<Item = SessionHolder> {
+        self.owners.values().filter(|owner| !owner.is_gone).map(|owner| owner.holder)
+    }
+
+    /// The present wills of these workers are orphans from now on.
+    pub(in crate::state) fn orphan(&mut self, is_gone: impl Fn(&SessionHolder) -> bool) {
+        self.owners.values_mut().for_each(|owner| owner.is_gone |= is_gone(&owner.holder));
+    }
+
+    pub(super) fn has_orphans(&self) -> bool {
+        self.owners.values().any(|owner| owner.is_gone)
+    }
+
+    /// The orphans of the next slice. Behind the last slice comes the first.
+    pub(super) fn next_orphans(&mut self) -> Vec<(ClientId, Claim)> {
+        let from = self.cursor.take().map_or(Bound::Unbounded, Bound::Included);
+        let (mut orphans, mut bytes) = (Vec::new(), 0);
+        let rest = self.kept.range::<ClientId, _>((from, Bound::Unbounded));
+        for (looks, (client_id, kept)) in rest.enumerate() {
+            if looks == STEP_LOOKS_MAX || orphans.len() == STEP_WILLS_MAX || bytes >= STEP_BYTES {
+                self.cursor = Some(client_id.clone());
+                break;
+            }
+            if self.owners.get(&kept.owner).is_some_and(|owner| owner.is_gone) {
+                bytes += kept.bytes(client_id.as_str());
+                orphans.push((client_id.clone(), kept.claim));
+            }
+        }
+        orphans
+    }
+
+    /// The next slice begins with this client.
+    pub(super) fn go_on_at(&mut self, client_id: ClientId) {
+        self.cursor = Some(client_id);
+    }
+
+    /// Writes `[u32 length][owners, cursor, number of wills]`, then `[u32 length][will]` for each.
+    pub(in crate::state) fn write(&self, sink: &mut Sink<'_>) -> io::Result<()> {
+        sink.put_part(&(&self.owners, &self.cursor, self.totals().0))?;
+        self.iter().try_for_each(|will| sink.put_part(&will))
+    }
+
+    /// Reads what [`Self::write`] wrote; `None` for anything else.
+    pub(in crate::state) fn read(reader: &mut RangeReader<'_>) -> Option<Self> {
+        let (owners, cursor, count): (BTreeMap<u64, Owner>, _, u64) = reader.take_part()?;
+        let mut wills = Self { cursor, ..Self::default() };
+        for _ in 0..count {
+            let (client_id, kept): (String, Kept) = reader.take_part()?;
+            let owner = owners.get(&kept.owner)?;
+            wills.owners.entry(kept.owner).or_insert(Owner { wills: 0, ..*owner });
+            wills.insert(&client_id, owner.holder, kept);
+        }
+        (wills.totals().0 == count).then_some(wills)
+    }
+}

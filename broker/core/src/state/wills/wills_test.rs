@@ -1,0 +1,117 @@
+//! Kept wills in the state.
+
+use super::table::{STEP_LOOKS_MAX, STEP_WILLS_MAX};
+use super::*;
+use crate::feed::FeedSpec;
+use crate::state::MessageForm;
+use crate::state::feeds::FeedOperation;
+use crate::state::testing::*;
+use crate::types::QoS;
+
+const GONE: Operation<'_> = Operation::NodeGone { node: NodeId(7), start: 1 };
+
+const fn claim(seq: u64) -> Claim {
+    Claim { term: 1, seq }
+}
+
+impl Machine {
+    fn keep_as(&mut self, client_id: &str, username: Option<&str>, seq: u64) -> OperationOutcome {
+        let message = message("will", client_id, QoS::AtLeastOnce);
+        let message = MessageForm::of(&message);
+        let will = WillForm { message, message_expiry_seconds: None, delay_seconds: 0 };
+        let (claim, bytes_max) = (claim(seq), u64::MAX);
+        let form = KeepForm { client_id, username, claim, worker: 0, bytes_max, will };
+        self.one(Operation::Will(WillOperation::Keep(form)))
+    }
+
+    fn keep_many(&mut self, prefix: &str, count: usize) {
+        for number in 0..count {
+            self.keep_as(&format!("{prefix}{number}"), None, 1);
+        }
+    }
+
+    fn published_by(&mut self, operation: WillOperation<'_>) -> usize {
+        self.run(&[Operation::Will(operation)]).live.len()
+    }
+}
+
+#[test]
+fn orphans_are_published_once_and_in_slices_also_across_a_snapshot() {
+    let mut machine = Machine::new();
+    machine.keep_many("b", STEP_WILLS_MAX + 5);
+    assert_eq!(machine.store.processes(), [(NodeId(7), 1)]);
+    assert_eq!(machine.run(&[GONE]).live, []);
+    assert_eq!(machine.store.processes(), []);
+    // The process was only out of reach, and its new wills stay.
+    machine.keep_many("a", STEP_LOOKS_MAX);
+    let mut slices = Vec::new();
+    while machine.store.has_orphaned_wills() && slices.len() < 4 {
+        slices.push(machine.published_by(WillOperation::PublishOrphans));
+        let totals = machine.store.will_totals();
+        machine.restore();
+        assert_eq!(machine.store.will_totals(), totals);
+    }
+    assert_eq!(slices, [0, STEP_WILLS_MAX, 5]);
+    assert_eq!(machine.store.will_totals().0, STEP_LOOKS_MAX as u64);
+}
+
+#[test]
+fn a_restart_leaves_the_wills_to_durable_subscribers() {
+    let mut machine = Machine::new();
+    let reader = session("reader", machine.attach("reader"));
+    machine.subscribe(reader, "will", QoS::AtLeastOnce);
+    machine.keep_many("a", 2);
+    machine.start += 1;
+    machine.published_by(WillOperation::PublishOrphans);
+    assert_eq!(machine.payloads("reader"), ["a0", "a1"]);
+    assert_eq!(machine.store.will_totals(), (0, 0));
+}
+
+#[test]
+fn an_older_connection_neither_replaces_nor_ends_a_will() {
+    let mut machine = Machine::new();
+    machine.keep_as("a", None, 2);
+    assert_eq!(machine.keep_as("a", None, 1), OperationOutcome::Stale);
+    let end = |seq| WillOperation::End { client_id: "a", claim: claim(seq), is_published: true };
+    assert_eq!([1, 2, 2].map(|seq| machine.published_by(end(seq))), [0, 1, 0]);
+    machine.one(Operation::AttachClaimed { claim: claim(4), attach: attach_form("a") });
+    assert_eq!(machine.keep_as("a", None, 3), OperationOutcome::Stale);
+}
+
+#[test]
+fn an_orphan_has_the_rights_of_the_time_when_it_is_due() {
+    let mut machine = Machine::new();
+    machine.keep_many("a", 1);
+    machine.policy = broker_policy::Policy::from_records([]).unwrap();
+    let applied = machine.run(&[GONE, Operation::Will(WillOperation::PublishOrphans)]);
+    assert_eq!((applied.live.len(), applied.drops.publish_denied), (0, 1));
+}
+
+#[test]
+fn a_users_wills_are_found_and_erased() {
+    let mut machine = Machine::new();
+    for name in ["ann", "bob"] {
+        machine.keep_as(name, Some(name), 1);
+    }
+    let ann = PersonRequest { username: "ann".into(), ..Default::default() };
+    assert_eq!(machine.store.pending_of(&ann).len(), 1);
+    let mut batch = machine.batch(&[]);
+    batch.operations = machine.store.will_erasures(&ann).concat().into();
+    assert_eq!(machine.apply(&batch).live, []);
+    assert_eq!(["ann", "bob"].map(|id| machine.store.will_holding(id).is_some()), [false, true]);
+}
+
+#[test]
+fn a_dead_brokers_wills_reach_a_feed_once_and_under_their_clients_names() {
+    let mut machine = Machine::fleet(1);
+    let (name, filters) = ("presence".to_owned(), vec!["#".into()]);
+    let feed = FeedSpec { name, filters, messages_max: 9, bytes_max: 9_999, ..FeedSpec::default() };
+    machine.one(Operation::Feed(FeedOperation::Declare { serial: 1, feeds: vec![feed] }));
+    machine.keep_as("clean", Some("fleet"), 1);
+    for _ in 0..2 {
+        machine.run(&[GONE, Operation::Will(WillOperation::PublishOrphans)]);
+    }
+    let queued = machine.store.feeds().peek("presence", 0, 9).unwrap();
+    let wills = queued.iter().map(|it| (it.message.topic(), &*it.stamp.client_id));
+    assert_eq!(Vec::from_iter(wills), [("gone/d0000", "d0000"), ("will", "clean")]);
+}
