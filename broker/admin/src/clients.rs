@@ -85,7 +85,7 @@ async fn list_offline(context: &AdminContext, query: &ClientQuery) -> Result<Cli
     }
     let searchers = available_parallelism().map_or(1, NonZero::get).min(SEARCHERS_MAX);
     let lists = (0..searchers).map(|first| {
-        let (store, mut page) = (context.meta.sessions(), ClientPage::owning(query.clone()));
+        let (store, mut page) = (context.meta.state(), ClientPage::owning(query.clone()));
         async move {
             let permit = SEARCHERS.acquire().await;
             let search = move || {
@@ -166,7 +166,7 @@ async fn stored(
     context: &AdminContext,
     client_id: String,
 ) -> Result<Option<ClientDetail>, Refusal> {
-    let (store, policy) = (context.meta.sessions(), context.records.current());
+    let (store, policy) = (context.meta.state(), context.records.current());
     Ok(spawn_blocking(move || store.client(&client_id, &policy)).await?)
 }
 
@@ -260,7 +260,7 @@ impl Question for Delete {
     async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Had, Refusal> {
         let id = self.0.clone();
         let found = on_each(context, move |it, now, _| it.delete_client(now, &id)).await?;
-        let durable = context.meta.sessions().contains(&self.0);
+        let durable = context.meta.state().contains(&self.0);
         Ok(Had { in_memory: found.contains(&true), durable })
     }
 }

@@ -63,10 +63,10 @@ fn member(context: &AdminContext, meta: &MetaStatus, member: &MetaMember) -> Mem
 async fn shards(State(context): State<AdminContext>) -> Answer<ShardsView> {
     let meta = context.meta.status();
     let leader = meta.leader.map(|leader| NodeId(leader.0));
-    let sessions = context.meta.sessions();
+    let state = context.meta.state();
     // Many sessions take their time, which is not this thread's.
     let looked = spawn_blocking(move || {
-        let shards = (0..).zip(sessions.shard_totals());
+        let shards = (0..).zip(state.shard_totals());
         shards
             .map(|(shard, totals)| ShardView {
                 shard,

@@ -131,7 +131,7 @@ async fn bind(listen: SocketAddr) -> io::Result<(TcpListener, SocketAddr)> {
 #[must_use]
 pub fn context(parts: AdminParts) -> AdminContext {
     let started_at = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    parts.meta.sessions().set_started_at(broker_core::types::Millis(started_at * 1_000));
+    parts.meta.state().set_started_at(broker_core::types::Millis(started_at * 1_000));
     let gauges = Arc::new(usage::Gauges::of(&parts));
     let desk = Arc::new(login::Desk::of(&parts));
     let metrics = Metrics::new(parts.clone());

@@ -48,7 +48,7 @@ impl Gauges {
 pub(super) fn read(context: &AdminContext) -> Usage {
     let AdminContext { gauges, meta, workers, .. } = context;
     let Config { sessions, retained, .. } = &*gauges.config;
-    let (durable, kept) = (meta.sessions().totals(), meta.retained().totals());
+    let (durable, kept) = (meta.state().totals(), meta.retained().totals());
     let engines = || workers.iter().map(|worker| worker.counters.read().engine);
     let messages: u64 = engines().map(|engine| engine.queued_messages).sum();
     let bytes = engines().map(|engine| engine.queued_bytes + engine.in_flight_bytes).sum();

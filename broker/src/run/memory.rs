@@ -9,7 +9,7 @@ use std::time::Duration;
 use broker_config::BUDGET_PERCENT;
 use broker_core::cluster_state::RetainedStore;
 use broker_core::memory_budget::{MemoryBudget, MemoryUse, Pressure};
-use broker_core::state::SessionStore;
+use broker_core::state::ReplicatedState;
 use tokio::time::sleep;
 
 use broker_cluster::storage::SpillStats;
@@ -74,7 +74,7 @@ fn kibibytes(text: &str, word: &str) -> Option<u64> {
 /// What the replicated state holds of memory.
 pub(super) struct HeldMemory {
     pub(super) retained: Arc<RetainedStore>,
-    pub(super) sessions: Arc<SessionStore>,
+    pub(super) state: Arc<ReplicatedState>,
     pub(super) spill: Arc<SpillStats>,
 }
 
@@ -121,14 +121,14 @@ fn held(workers: &[WorkerHandle], kept: &HeldMemory) -> (u64, u64) {
         of_workers += engine.delayed_bytes + engine.buffered_bytes;
         pressed += engine.pressed_bytes;
     }
-    let durable = kept.sessions.totals();
-    let (messages, bytes) = kept.sessions.feeds().totals();
-    let (chunks, stream_bytes) = kept.sessions.streams().totals();
+    let durable = kept.state.totals();
+    let (messages, bytes) = kept.state.feeds().totals();
+    let (chunks, stream_bytes) = kept.state.streams().totals();
     // A chunk's place in its stream costs as much as those of ten queued messages.
     let (messages, bytes) = (messages + 10 * chunks, bytes + stream_bytes);
     let queued = kept.spill.memory_bytes(durable.messages + messages, durable.bytes + bytes);
     let replicated = kept.retained.totals().bytes + queued + durable.delayed_bytes;
-    (of_workers + replicated + kept.sessions.will_totals().1, pressed)
+    (of_workers + replicated + kept.state.will_totals().1, pressed)
 }
 
 fn report(before: Pressure, pressure: Pressure, used: u64, budget: u64) {

@@ -417,8 +417,7 @@ impl Watch {
         let (admission, counters) = (Arc::clone(&self.admission), Arc::clone(&self.counters));
         let (workers, meta) = (broker.workers.handles(), &broker.cluster.meta);
         let spill = Arc::clone(meta.messages().stats());
-        let kept =
-            memory::HeldMemory { retained: meta.retained(), sessions: meta.sessions(), spill };
+        let kept = memory::HeldMemory { retained: meta.retained(), state: meta.state(), spill };
         broker.tasks.spawn(memory::watch(budget, workers, kept, admission, counters).boxed());
     }
 }

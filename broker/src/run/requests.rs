@@ -15,7 +15,7 @@ pub(super) fn save(broker: &Broker) {
 
 /// USR2 has Mosquitto print its tree of subscriptions.
 pub(super) fn tell(broker: &Broker) {
-    let (own, kept) = (broker.cluster.totals.own(), broker.cluster.meta.sessions().totals());
+    let (own, kept) = (broker.cluster.totals.own(), broker.cluster.meta.state().totals());
     tracing::info!(
         clients = own.clients_connected,
         subscriptions = own.subscriptions,

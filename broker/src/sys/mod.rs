@@ -72,7 +72,7 @@ impl SysParts {
             retained_messages: retained.messages,
             retained_bytes: retained.bytes,
             sockets: self.listeners.iter().map(|listener| listener.read().accepted).sum(),
-            durable: self.meta.sessions().totals(),
+            durable: self.meta.state().totals(),
             cluster: self.is_member.then(|| self.read_cluster()),
             engine: workers.fold(Counters::default(), |sum, one| add(&sum, &one)),
         }

@@ -51,7 +51,7 @@ use broker_config::Listener;
 use broker_core::cluster_state::SharedSecret;
 use broker_core::engine::{Engine, EngineConfig};
 use broker_core::retained::RetainedSource;
-use broker_core::state::SessionStore;
+use broker_core::state::ReplicatedState;
 use broker_policy::Policy;
 use tokio::runtime::{Builder, LocalOptions};
 use tokio::sync::mpsc;
@@ -96,9 +96,9 @@ pub struct WorkerShared {
     /// The retained messages.
     pub retained: Arc<dyn RetainedSource>,
     /// The durable sessions; `None` where sessions live in the workers' memory alone.
-    pub sessions: Option<Arc<SessionStore>>,
+    pub sessions: Option<Arc<ReplicatedState>>,
     /// Holds the queues of rules and bridges, wherever the sessions live.
-    pub feeds: Arc<SessionStore>,
+    pub feeds: Arc<ReplicatedState>,
     /// Takes commands below `$CONTROL`; `None` where none is served.
     pub control: Option<ControlQueue>,
     /// The hub's queue.

@@ -120,13 +120,13 @@ async fn a_nearly_full_disk_takes_a_few_dead_letters_each_time_but_nothing_from_
     let mut arrival = [publication("t/1", 1)];
     arrival[0].stamp.from_bridge = true;
     for _ in 0..2 {
-        node.meta.sessions().set_disk_low(true);
+        node.meta.state().set_disk_low(true);
         assert_eq!(feeds.publish(&arrival).await, Err(FeedError::DiskFull));
         for _ in 0..4 {
             feeds.publish(&letter).await.unwrap();
         }
         assert_eq!(feeds.publish(&letter).await, Err(FeedError::DiskFull));
-        node.meta.sessions().set_disk_low(false);
+        node.meta.state().set_disk_low(false);
         feeds.publish(&letter).await.unwrap();
     }
 }

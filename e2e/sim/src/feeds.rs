@@ -42,7 +42,7 @@ pub(crate) async fn start(cluster: &Cluster) -> Option<String> {
     spawn(follow_processes(cluster.clone()));
     let missing = within(IN_FORCE, || {
         let mut nodes = cluster.nodes().into_iter();
-        let node = nodes.find(|node| node.meta.sessions().feeds().version() == 0)?;
+        let node = nodes.find(|node| node.meta.state().feeds().version() == 0)?;
         Some(format!("{} has no feeds", node.id))
     });
     let missing = missing.await;

@@ -187,7 +187,7 @@ fn start_workers(
             history: cluster.history.clone(),
             policy: Arc::clone(&policy),
             retained: meta.retained(),
-            sessions: meta.sessions(),
+            sessions: meta.state(),
             is_in_memory: cluster.is_in_memory,
             hub: hub.clone(),
             workers: Arc::clone(&handles),

@@ -26,7 +26,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// Puts the streams in force and starts the readers; what is missing when the time is up.
 pub(crate) async fn start(cluster: &Cluster, seed: u64, numbers: &Numbers) -> Option<String> {
     spawn(declare(cluster.clone()));
-    let without = || cluster.nodes().into_iter().find(|it| it.meta.sessions().streams().is_empty());
+    let without = || cluster.nodes().into_iter().find(|it| it.meta.state().streams().is_empty());
     let missing = within(PATIENCE, || Some(format!("{} has no streams", without()?.id))).await;
     if missing.is_none() {
         policy::allow_replay(cluster).await;

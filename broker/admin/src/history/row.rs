@@ -48,7 +48,7 @@ impl Row {
     pub(super) fn read(parts: &AdminParts) -> Self {
         let readings: Vec<_> = parts.workers.iter().map(|worker| worker.counters.read()).collect();
         let sum = |get: fn(&WorkerReading) -> u64| readings.iter().map(get).sum::<u64>();
-        let durable = parts.meta.sessions().totals();
+        let durable = parts.meta.state().totals();
         let numbers: [u64; Column::Drops as usize] = [
             sum(|r| r.engine.clients_connected),
             sum(|r| r.engine.sessions),

@@ -110,7 +110,7 @@ pub(super) async fn list(
 ) -> Answer<Gathered<Listing<DelayedSummary>>> {
     let Json(query) = body?;
     check_filter(query.filter.as_deref())?;
-    let (limit, store) = (limit(query.limit)?, context.meta.sessions());
+    let (limit, store) = (limit(query.limit)?, context.meta.state());
     let (mut search, mut next) = (Search::new(&query, limit, None, 0), Some(start_of(&query)));
     let kept = spawn_blocking(move || {
         while let Some(first) = search.goes_on(next) {
@@ -177,7 +177,7 @@ pub(super) async fn read(
 
 /// The message of the replicated state. Its lock is taken while an entry is applied.
 async fn kept(context: &AdminContext, id: &DelayedId) -> Result<Option<Arc<Message>>, Refusal> {
-    let (store, key) = (context.meta.sessions(), key_of(id));
+    let (store, key) = (context.meta.state(), key_of(id));
     Ok(spawn_blocking(move || store.delayed_message(key)).await?)
 }
 

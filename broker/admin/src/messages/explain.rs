@@ -230,7 +230,7 @@ fn retained(context: &AdminContext, message: &Message, payload: &[u8]) -> WayRet
     let meta = &context.meta;
     if payload.is_empty() {
         WayRetained::Removed
-    } else if meta.sessions().is_disk_low()
+    } else if meta.state().is_disk_low()
         || !meta.retained().has_room(message, meta.retained_limits())
     {
         WayRetained::Refused

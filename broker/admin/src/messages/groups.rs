@@ -120,7 +120,7 @@ pub(super) async fn list(
     body: Body<SharedGroupQuery>,
 ) -> Answer<Gathered<Listing<SharedGroup>>> {
     let Json(query) = body?;
-    let (limit, store) = (limit(query.limit)?, context.meta.sessions());
+    let (limit, store) = (limit(query.limit)?, context.meta.state());
     let mut search = Search::new(&context, &query, limit);
     let durable = spawn_blocking(move || {
         store.show_subscriptions("", &mut search);

@@ -61,7 +61,7 @@ pub(super) fn questions() -> Vec<Served> {
 
 /// Checks that the cluster can remove one thing from the replicated state.
 fn check_removals(context: &AdminContext) -> Result<(), Refusal> {
-    if context.meta.sessions().has_feature(Feature::SingleRemovals) {
+    if context.meta.state().has_feature(Feature::SingleRemovals) {
         return Ok(());
     }
     let level = Feature::SingleRemovals.level();

@@ -27,7 +27,7 @@ pub(super) async fn publish(
     let Json(request) = body?;
     let message = admit(&context, request).await?;
     // Rules may use a reserve of the disk, because they drain their queues.
-    if context.meta.sessions().is_disk_low() {
+    if context.meta.state().is_disk_low() {
         return Err(refusal(FeedError::DiskFull));
     }
     let kind = if message.retain() { "retained message" } else { "message" };

@@ -144,8 +144,7 @@ impl Receivers {
         actor: &Actor,
     ) -> Result<Gathered<(Listing<WayReceiver>, WayCounts)>, Refusal> {
         let (probe, mut search) = (self.probe(context)?, self.new_search(context));
-        let (store, policy) =
-            (context.meta.sessions(), context.meta.policy().borrow().policy.clone());
+        let (store, policy) = (context.meta.state(), context.meta.policy().borrow().policy.clone());
         let absent = spawn_blocking(move || {
             let now = Clock::start().now();
             store.show_absent_receivers(now, &probe, &policy, &mut |one| search.visit(one));

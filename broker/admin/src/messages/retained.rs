@@ -83,7 +83,7 @@ pub(super) async fn delete(
     let deleted = context.meta.retained().message(&topic).is_some();
     if deleted {
         audit(&actor, format!("deleted the retained message of {}", cut(&topic)));
-        let removal = match context.meta.sessions().has_feature(Feature::SingleRemovals) {
+        let removal = match context.meta.state().has_feature(Feature::SingleRemovals) {
             true => Command::DeleteRetained(topic.into()),
             // A subscription in its first seconds gets this as an empty message.
             false => Command::Retain(RetainedChange { topic: topic.into(), message: None }),

@@ -138,7 +138,7 @@ pub(super) async fn list(
 ) -> Answer<Gathered<Listing<SubscriptionSummary>>> {
     let Json(query) = body?;
     check_topic("topic", query.topic.as_deref())?;
-    let (limit, store) = (limit(query.limit)?, context.meta.sessions());
+    let (limit, store) = (limit(query.limit)?, context.meta.state());
     let first = query.after.as_ref().map(|after| after.client_id.clone()).unwrap_or_default();
     let mut search = Search::new(&context, &query, limit);
     let durable = spawn_blocking(move || {
@@ -180,7 +180,7 @@ pub(super) async fn delete(
     body: Body<SubscriptionKey>,
 ) -> Answer<EntryDeleted> {
     let Json(key) = body?;
-    let (client_id, filter, store) = (&*key.client_id, &*key.filter, context.meta.sessions());
+    let (client_id, filter, store) = (&*key.client_id, &*key.filter, context.meta.state());
     let parts = everywhere(&context, &actor, Delete(key.clone())).await?;
     let deleted = parts.given.values().any(|deleted| *deleted);
     let unavailable = |why: String| Err(Refusal::new(Reason::Unavailable, why));

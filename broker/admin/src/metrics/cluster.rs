@@ -160,7 +160,7 @@ impl Metrics {
         )?;
         let clients = all.sum.clients_connected;
         page.single(Kind::Gauge, "cluster_clients_connected", "Clients of all brokers.", clients)?;
-        let away = self.parts.meta.sessions().totals().away;
+        let away = self.parts.meta.state().totals().away;
         page.single(
             Kind::Gauge,
             "cluster_sessions",
@@ -176,7 +176,7 @@ impl Metrics {
     }
 
     fn kept_wills(&self, page: &mut Page) -> Written {
-        let (wills, bytes) = self.parts.meta.sessions().will_totals();
+        let (wills, bytes) = self.parts.meta.state().will_totals();
         page.family(
             Kind::Gauge,
             "kept_wills",
@@ -187,7 +187,7 @@ impl Metrics {
     }
 
     fn durable_sessions(&self, page: &mut Page) -> Written {
-        let totals = self.parts.meta.sessions().totals();
+        let totals = self.parts.meta.state().totals();
         page.single(
             Kind::Gauge,
             "durable_sessions",

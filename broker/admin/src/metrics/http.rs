@@ -17,7 +17,7 @@ impl Metrics {
         let help = "Messages in those requests.";
         let messages = Vec::from_iter(lock(&self.parts.http.messages).clone());
         page.family(Kind::Counter, "http_messages_total", help, "result", &messages)?;
-        let keys = self.parts.meta.sessions().totals().idempotency_keys;
+        let keys = self.parts.meta.state().totals().idempotency_keys;
         page.single(Kind::Gauge, "idempotency_keys", "Keys that the cluster remembers.", keys)
     }
 }

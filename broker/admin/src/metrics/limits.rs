@@ -38,7 +38,7 @@ impl Metrics {
         let sum = |get: fn(&WorkerReading) -> u64| readings.iter().map(get).sum::<u64>();
         let memory = self.parts.memory.read();
         let retained = self.parts.meta.retained().totals();
-        let durable = self.parts.meta.sessions().totals();
+        let durable = self.parts.meta.state().totals();
         let durable =
             self.parts.meta.messages().stats().memory_bytes(durable.messages, durable.bytes);
         page.family(

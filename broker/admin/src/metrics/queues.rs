@@ -35,7 +35,7 @@ impl Metrics {
         let mut sampler = lock(&self.sampler);
         let now = sampler.started.elapsed();
         if now >= sampler.next {
-            sampler.oldest = sampler.ages.sample(&self.parts.meta.sessions(), now);
+            sampler.oldest = sampler.ages.sample(&self.parts.meta.state(), now);
             sampler.next = now + SAMPLE_EVERY;
         }
         let OldestQueued { connected, away } = sampler.oldest;

@@ -30,11 +30,11 @@ impl Metrics {
         let overtaken = engines().map(|e| e.stream_readers_overtaken).sum();
         let help = "Times that retention overtook a reader.";
         page.single(Counter, "stream_readers_overtaken_total", help, overtaken)?;
-        let sessions = self.parts.meta.sessions();
+        let state = self.parts.meta.state();
         let help = "Chunks that this broker can't read.";
-        page.single(Gauge, "stream_chunks_damaged", help, sessions.streams().damaged())?;
+        page.single(Gauge, "stream_chunks_damaged", help, state.streams().damaged())?;
         let help = "Damaged chunks that came again from a peer.";
-        page.single(Counter, "stream_chunks_repaired_total", help, sessions.streams().repaired())
+        page.single(Counter, "stream_chunks_repaired_total", help, state.streams().repaired())
     }
 }
 

@@ -73,7 +73,7 @@ async fn erase(
             Ok(Some(search::next_in_memory(number, next)))
         }
         PersonStep::Pending => {
-            let (store, person) = (context.meta.sessions(), Arc::clone(request));
+            let (store, person) = (context.meta.state(), Arc::clone(request));
             let find =
                 move || [store.will_erasures(&person), store.delayed_erasures(&person)].concat();
             for erasures in spawn_blocking(find).await? {

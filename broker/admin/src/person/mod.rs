@@ -54,7 +54,7 @@ async fn find(State(context): State<AdminContext>, body: Body<PersonRequest>) ->
         false => look_up(&context, &request.username).await,
     };
     let describe = move || {
-        let (name, store) = (&request.username, context.meta.sessions());
+        let (name, store) = (&request.username, context.meta.state());
         let mut stored: BTreeSet<_> = context.logins.cached(name).into_iter().collect();
         let outside = stored.iter().filter_map(|stored| OutsideUser::of(stored));
         let cached = outside.map(|user| (user.source, user.groups)).collect();

@@ -29,7 +29,7 @@ pub(super) async fn step(
     request: &Arc<PersonRequest>,
     step: PersonStep,
 ) -> Result<(Found, Option<PersonStep>), Refusal> {
-    let (person, store) = (Arc::clone(request), context.meta.sessions());
+    let (person, store) = (Arc::clone(request), context.meta.state());
     Ok(match step {
         PersonStep::Memory(number, from) => match context.workers.get(number) {
             Some(worker) => {
@@ -71,7 +71,7 @@ pub(super) async fn queues(
     client_id: String,
     seq: u64,
 ) -> Result<QueueSearch, Refusal> {
-    let (person, store) = (Arc::clone(request), context.meta.sessions());
+    let (person, store) = (Arc::clone(request), context.meta.state());
     let search = spawn_blocking(move || store.search_queues(&person, shard, &client_id, seq));
     let mut search = search.await?.map_err(|lost| match shard == STREAMS_SHARD {
         true => Refusal::new(Reason::Unavailable, "a stream is being repaired: try again"),

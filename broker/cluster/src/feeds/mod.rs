@@ -16,7 +16,7 @@ use broker_core::feed::{
 };
 use broker_core::router::Message;
 use broker_core::state::feeds::FeedOperation;
-use broker_core::state::{MessageForm, Operation, OperationOutcome, SessionStore};
+use broker_core::state::{MessageForm, Operation, OperationOutcome, ReplicatedState};
 use broker_core::stored::MessageLost;
 use futures::future::join_all;
 use tokio::runtime::Handle;
@@ -46,7 +46,7 @@ const STAMP_BYTES: usize = 256;
 #[derive(Clone)]
 pub struct Feeds<E: Environment = Process> {
     meta: MetaGroup<E>,
-    store: Arc<SessionStore>,
+    store: Arc<ReplicatedState>,
     clock: E::Clock,
     /// Runs the members' commits, which must outlast a member's own thread.
     runtime: Option<Handle>,
@@ -63,7 +63,7 @@ impl<E: Environment> Feeds<E> {
     pub fn new(meta: MetaGroup<E>, clock: E::Clock) -> Self {
         let (runtime, reserve) = (Handle::try_current().ok(), Arc::new(RESERVE_BYTES.into()));
         Self {
-            store: meta.sessions(),
+            store: meta.state(),
             meta,
             clock,
             runtime,

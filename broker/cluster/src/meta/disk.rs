@@ -18,12 +18,12 @@ const HAND_OVER_PAUSE: Duration = Duration::from_secs(30);
 /// Tells this node's engines when its disk is nearly full, and leaves the lead to a node that has room:
 /// what can't be written here is not to hold up the others.
 pub(super) async fn follow_disk<E: Environment>(meta: MetaGroup<E>) {
-    let sessions = meta.machine.sessions();
+    let state = meta.machine.state();
     let (mut is_low, mut consensus) = (meta.writer.is_disk_low(), meta.raft.server_metrics());
     let mut offered_at: Option<InstantOf<E>> = None;
     loop {
         let low = *is_low.borrow_and_update();
-        sessions.set_disk_low(low);
+        state.set_disk_low(low);
         if low && offered_at.is_none_or(|at| at.elapsed() >= HAND_OVER_PAUSE) {
             offered_at = Some(InstantOf::<E>::now());
             hand_over(&meta).await;

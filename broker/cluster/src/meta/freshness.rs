@@ -14,7 +14,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use broker_core::state::SessionStore;
+use broker_core::state::ReplicatedState;
 use broker_core::types::{Millis, NodeId};
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::ReadPolicy;
@@ -141,7 +141,7 @@ impl<E: Environment> Views<E> {
     }
 
     /// Keeps the store's time up to date for as long as consensus runs.
-    pub(super) async fn follow(self, clock: E::Clock, sessions: Arc<SessionStore>) {
+    pub(super) async fn follow(self, clock: E::Clock, state: Arc<ReplicatedState>) {
         loop {
             E::Runtime::sleep(ASK_PAUSE).await;
             if self.raft.metrics().borrow_watched().running_state.is_err() {
@@ -153,7 +153,7 @@ impl<E: Environment> Views<E> {
             let time = Duration::from_millis(VIEW_MILLIS_MAX);
             if E::Runtime::timeout(time, reached).await.is_ok() {
                 let as_of = asked.0.saturating_sub(u64::from(confirmation.silent_millis));
-                sessions.confirm_until(Millis(as_of + VIEW_MILLIS_MAX));
+                state.confirm_until(Millis(as_of + VIEW_MILLIS_MAX));
             }
         }
     }

@@ -37,7 +37,7 @@ use std::time::Duration;
 
 use broker_core::cluster_state::{Command, RetainedLimits, RetainedStore, SharedSecret};
 use broker_core::engine::Reach;
-use broker_core::state::{SessionLimits, SessionStore};
+use broker_core::state::{ReplicatedState, SessionLimits};
 use broker_core::types::{Millis, NodeId};
 use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver;
@@ -185,9 +185,9 @@ impl<E: Environment> MetaGroup<E> {
 
     /// Waits until the due messages that wait for a verdict now have it, for three seconds at most.
     pub async fn verdicts_applied(&self) {
-        let sessions = self.sessions();
-        let Some((_, last)) = sessions.unjudged_numbers() else { return };
-        let are_judged = || sessions.unjudged_numbers().is_none_or(|(first, _)| first > last);
+        let state = self.state();
+        let Some((_, last)) = state.unjudged_numbers() else { return };
+        let are_judged = || state.unjudged_numbers().is_none_or(|(first, _)| first > last);
         let _ =
             E::Runtime::timeout(VERDICT_TIMEOUT, self.machine.applied().until(are_judged)).await;
     }
@@ -198,10 +198,10 @@ impl<E: Environment> MetaGroup<E> {
         self.links.node_id()
     }
 
-    /// The durable sessions as of the last applied entry; may be read from any thread.
+    /// The replicated state as of the last applied entry; may be read from any thread.
     #[must_use]
-    pub fn sessions(&self) -> Arc<SessionStore> {
-        self.machine.sessions()
+    pub fn state(&self) -> Arc<ReplicatedState> {
+        self.machine.state()
     }
 
     /// The queued messages.

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use broker_core::state::SessionStore;
+use broker_core::state::ReplicatedState;
 use broker_core::state::streams::{AwaitRepair, Chunk, Health};
 use broker_core::stored::{MessageStore, is_damage};
 use broker_core::types::NodeId;
@@ -28,15 +28,15 @@ const BACKUP_LOOK: Duration = Duration::from_millis(10);
 
 /// Runs for as long as the broker does.
 pub(super) async fn repair_chunks<E: Environment>(meta: MetaGroup<E>) {
-    let (sessions, mut seen, mut known) = (meta.sessions(), 0, 0);
-    let store = sessions.streams();
+    let (state, mut seen, mut known) = (meta.state(), 0, 0);
+    let store = state.streams();
     loop {
         let doubt = poll_fn(move |context| store.poll_doubts(seen, context.waker()));
         seen = match store.damaged() {
             0 => doubt.await,
             _ => E::Runtime::timeout(ROUND_PAUSE, doubt).await.unwrap_or(seen),
         };
-        let own = Arc::clone(&sessions);
+        let own = Arc::clone(&state);
         let found = E::blocking(move || Ok(own.streams().find_damaged())).await;
         let Ok(mut damaged) = found else { return };
         damaged.retain(|chunk| chunk.health() == Health::Damaged);
@@ -65,12 +65,12 @@ pub(super) async fn repair_chunks<E: Environment>(meta: MetaGroup<E>) {
 
 /// Asks one member after another. Those that don't answer in time join `silent`, and are passed over.
 async fn repair<E: Environment>(meta: &MetaGroup<E>, chunk: &Arc<Chunk>, silent: &mut Vec<NodeId>) {
-    let (sessions, own) = (meta.sessions(), Arc::clone(chunk));
+    let (state, own) = (meta.state(), Arc::clone(chunk));
     // An error of the system may have passed.
-    if E::blocking(move || sessions.streams().load(&own).map_err(io::Error::other)).await.is_ok() {
+    if E::blocking(move || state.streams().load(&own).map_err(io::Error::other)).await.is_ok() {
         return;
     }
-    let (sessions, status, key) = (meta.sessions(), meta.status(), chunk.key());
+    let (state, status, key) = (meta.state(), meta.status(), chunk.key());
     let mut is_nowhere = status.is_caught_up;
     for member in &status.members {
         if member.node == meta.node_id() {
@@ -83,14 +83,14 @@ async fn repair<E: Environment>(meta: &MetaGroup<E>, chunk: &Arc<Chunk>, silent:
         let asked = meta.links.request(member.node, kind::CHUNK, &key);
         match E::Runtime::timeout(FETCH_TIMEOUT, asked).await {
             Ok(Ok(body)) if body.is_empty() => {}
-            Ok(Ok(body)) if sessions.streams().repair(chunk, &body, &meta.messages) => return,
+            Ok(Ok(body)) if state.streams().repair(chunk, &body, &meta.messages) => return,
             answer => {
                 is_nowhere = false;
                 silent.extend(answer.is_err().then_some(member.node));
             }
         }
     }
-    if is_nowhere && sessions.streams().give_up(chunk) {
+    if is_nowhere && state.streams().give_up(chunk) {
         let (first_id, last_id) = chunk.ids().into_inner();
         tracing::error!(
             stream = chunk.stream(),
@@ -103,9 +103,9 @@ async fn repair<E: Environment>(meta: &MetaGroup<E>, chunk: &Arc<Chunk>, silent:
 }
 
 /// The answer to [`kind::CHUNK`]. Blocks.
-pub(super) fn serve_chunk(sessions: &SessionStore, key: &[u8]) -> io::Result<Bytes> {
-    let chunk = sessions.streams().chunk(key).ok_or(io::ErrorKind::NotFound)?;
-    match sessions.streams().load(&chunk) {
+pub(super) fn serve_chunk(state: &ReplicatedState, key: &[u8]) -> io::Result<Bytes> {
+    let chunk = state.streams().chunk(key).ok_or(io::ErrorKind::NotFound)?;
+    match state.streams().load(&chunk) {
         Ok(body) => Ok(Bytes::copy_from_slice(body.bytes())),
         Err(lost) if is_damage(&lost.source) => Ok(Bytes::new()),
         Err(lost) => Err(lost.source),
@@ -114,7 +114,7 @@ pub(super) fn serve_chunk(sessions: &SessionStore, key: &[u8]) -> io::Result<Byt
 
 /// Has a backup's thread wait for [`repair_chunks`].
 #[derive(Debug)]
-pub(super) struct Repairs(pub(super) Arc<SessionStore>);
+pub(super) struct Repairs(pub(super) Arc<ReplicatedState>);
 
 impl AwaitRepair for Repairs {
     fn await_repair(&self, chunk: &Chunk) {

@@ -96,8 +96,8 @@ impl<E: Environment> PeerHandler for RaftService<E> {
             return spawn::<E>(async move { reply(replier, E::blocking(take).await) });
         }
         if kind == kind::CHUNK {
-            let sessions = self.meta.sessions();
-            let serve = move || super::repair::serve_chunk(&sessions, &body);
+            let state = self.meta.state();
+            let serve = move || super::repair::serve_chunk(&state, &body);
             return spawn::<E>(async move { reply(replier, E::blocking(serve).await) });
         }
         let raft = self.raft.clone();

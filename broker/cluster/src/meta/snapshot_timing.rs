@@ -101,7 +101,7 @@ pub(super) async fn make_snapshots<E: Environment>(
     timing: super::MetaTiming,
 ) {
     let (mut is_low, mut metrics) = (writer.is_disk_low(), raft.metrics());
-    let (sessions, stats) = (machine.sessions(), Arc::clone(machine.segments.stats()));
+    let (state, stats) = (machine.state(), Arc::clone(machine.segments.stats()));
     let (mut peak, mut pause) = (0, SNAPSHOT_CHECK);
     loop {
         E::Runtime::sleep(pause).await;
@@ -115,15 +115,15 @@ pub(super) async fn make_snapshots<E: Environment>(
             let slowest = matched.map(|(_, last)| last.map_or(0, |last| last.index)).min();
             (slowest, metrics.purged.map(|purged| purged.index))
         };
-        let (fed_messages, fed_bytes) = sessions.feeds().totals();
-        let (chunks, stream_bytes) = sessions.streams().totals();
-        let queued_bytes = sessions.queued_bytes() + fed_bytes + stream_bytes;
+        let (fed_messages, fed_bytes) = state.feeds().totals();
+        let (chunks, stream_bytes) = state.streams().totals();
+        let queued_bytes = state.queued_bytes() + fed_bytes + stream_bytes;
         let facts = Facts {
             growth: machine.growth(),
             snapshot_entries: timing.snapshot_entries,
             log_bytes: log.bytes(),
             segment_bytes: stats.disk_bytes.load(Ordering::Relaxed),
-            queued_messages: sessions.queued_messages() + fed_messages + chunks * LINKS_PER_CHUNK,
+            queued_messages: state.queued_messages() + fed_messages + chunks * LINKS_PER_CHUNK,
             queued_bytes,
             queued_bytes_peak: queued_bytes.max(peak),
             is_disk_low: *is_low.borrow_and_update(),
@@ -162,15 +162,15 @@ pub(super) async fn make_snapshots<E: Environment>(
 
 /// About what the next snapshot takes, at most.
 fn room_needed<E: Environment>(machine: &StateMachine<E>, facts: &Facts) -> u64 {
-    let (sessions, growth) = (machine.sessions(), facts.growth);
-    let totals = sessions.totals();
+    let (replicated, growth) = (machine.state(), facts.growth);
+    let totals = replicated.totals();
     let rest = totals.delayed_bytes
-        + sessions.will_totals().1
+        + replicated.will_totals().1
         + totals.sessions * SESSION_BYTES
         + machine.retained().totals().bytes;
     let whole = rest + facts.queued_bytes + facts.queued_messages * RECORD_BYTES;
     let grown = growth.snapshot_bytes + growth.bytes;
-    match sessions.has_feature(Feature::Segments) {
+    match replicated.has_feature(Feature::Segments) {
         // Messages may still lie in the last snapshot.
         true => {
             let links = facts.queued_messages * LINK_BYTES;

@@ -168,10 +168,10 @@ impl<E: Environment> MetaGroup<E> {
             clock,
         };
         if config.is_view_followed {
-            let sessions = meta.sessions();
-            sessions.require_confirmation();
+            let replicated = meta.state();
+            replicated.require_confirmation();
             spawn::<E>(meta.views.clone().stay_in_touch());
-            spawn::<E>(meta.views.clone().follow(clock, sessions));
+            spawn::<E>(meta.views.clone().follow(clock, replicated));
         }
         meta.spawn_upkeep(&config.timing, clock);
         spawn::<E>(announce::<E>(meta.links.clone(), level.current.clone()));
@@ -216,7 +216,7 @@ impl<E: Environment> MetaGroup<E> {
         let (log, writer) = (self.log.clone(), self.writer.clone());
         spawn::<E>(make_snapshots(raft.clone(), machine.clone(), log, writer, *timing));
         spawn::<E>(follow_disk(self.clone()));
-        self.spawn_while_running(load_chunks::<E>(self.sessions()));
+        self.spawn_while_running(load_chunks::<E>(self.state()));
         self.spawn_while_running(repair_chunks(self.clone()));
         spawn::<E>(expire_retained(
             raft.clone(),

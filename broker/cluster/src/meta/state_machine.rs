@@ -12,7 +12,7 @@ use broker_core::cluster_state::{
     ClusterState, Effect, FEATURE_LEVEL_FIRST, PreparedState, RetainedStore, SharedSecret,
     StateSnapshot,
 };
-use broker_core::state::{Aftermath, Garbage, SessionStore};
+use broker_core::state::{Aftermath, Garbage, ReplicatedState};
 use broker_core::stored::FileRange;
 use broker_core::types::NodeId;
 use broker_policy::Policy;
@@ -80,7 +80,7 @@ pub(super) struct StateMachine<E: Environment = Process> {
     inner: Arc<Mutex<Inner>>,
     /// The state's stores, which other threads reach without that lock.
     retained: Arc<RetainedStore>,
-    sessions: Arc<SessionStore>,
+    replicated: Arc<ReplicatedState>,
     /// Held while the snapshot file is replaced: one that is being made must not overwrite a
     /// newer one that the leader sent meanwhile, as the log before that one is gone.
     pub(super) file: Arc<tokio::sync::Mutex<()>>,
@@ -109,7 +109,7 @@ impl<E: Environment> StateMachine<E> {
             store,
             segments,
             retained: Arc::clone(state.retained()),
-            sessions: Arc::clone(state.sessions()),
+            replicated: Arc::clone(state.replicated()),
             inner: Arc::new(Mutex::new(Inner {
                 state,
                 applied: None,
@@ -130,7 +130,8 @@ impl<E: Environment> StateMachine<E> {
             let meta: SnapshotMeta = decode("snapshot meta", &meta)?;
             let content = machine.segments.recover(content)?;
             let state = machine.segments.read_state(&content)?;
-            machine.install(Snapshot { meta, snapshot: content }, state.prepare(&machine.sessions));
+            machine
+                .install(Snapshot { meta, snapshot: content }, state.prepare(&machine.replicated));
         }
         Ok(machine)
     }
@@ -150,9 +151,9 @@ impl<E: Environment> StateMachine<E> {
         Arc::clone(&self.retained)
     }
 
-    /// The durable sessions; the store stays the same over restores.
-    pub(super) fn sessions(&self) -> Arc<SessionStore> {
-        Arc::clone(&self.sessions)
+    /// The replicated state; the handle stays the same over restores.
+    pub(super) fn state(&self) -> Arc<ReplicatedState> {
+        Arc::clone(&self.replicated)
     }
 
     /// The cluster's secret, once it has one; the place stays the same over restores.
@@ -351,7 +352,7 @@ impl<E: Environment> RaftStateMachine<TypeConfig<E>> for StateMachine<E> {
             if let Some(responder) = responder {
                 responder.send(outcome);
             }
-            let Aftermath { needs_pause, garbage } = self.sessions.aftermath();
+            let Aftermath { needs_pause, garbage } = self.replicated.aftermath();
             if !garbage.is_empty() {
                 drop_elsewhere::<E>(garbage);
             }
@@ -385,11 +386,11 @@ impl<E: Environment> RaftStateMachine<TypeConfig<E>> for StateMachine<E> {
     ) -> io::Result<()> {
         let snapshot = Snapshot { meta: meta.clone(), snapshot: content.clone() };
         let _file = self.file.lock().await;
-        let (sessions, segments) = (self.sessions(), Arc::clone(&self.segments));
+        let (replicated, segments) = (self.state(), Arc::clone(&self.segments));
         let state = E::blocking(move || {
             let state = segments.read_state(&content)?;
             segments.commit(&content)?;
-            Ok(state.prepare(&sessions))
+            Ok(state.prepare(&replicated))
         })
         .await?;
         drop_elsewhere::<E>(self.install(snapshot, state));

@@ -8,7 +8,7 @@ use std::time::Duration;
 use broker_core::cluster_state::{
     CLUSTER_SECRET_BYTES, ClusterSecret, Command, RetainedStore, SharedSecret,
 };
-use broker_core::state::{Operation, SessionStore};
+use broker_core::state::{Operation, ReplicatedState};
 use broker_core::types::NodeId;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{AsyncRuntime, Instant, ServerState};
@@ -144,13 +144,13 @@ pub(super) async fn keep_sessions<E: Environment>(
     every: Duration,
 ) {
     let (mut silent, mut metrics) = (BTreeMap::new(), raft.metrics());
-    let (sessions, events) = (machine.sessions(), machine.session_events());
+    let (state, events) = (machine.state(), machine.session_events());
     let (mut pause, mut looked_at) = (every, InstantOf::<E>::now());
     loop {
         if !pause.is_zero() {
             tokio::select! {
                 biased;
-                () = poll_fn(|it| sessions.poll_unfinished(it)), if raft.is_leader() => {}
+                () = poll_fn(|it| state.poll_unfinished(it)), if raft.is_leader() => {}
                 () = E::Runtime::sleep(pause.saturating_sub(looked_at.elapsed())) => {}
             }
         }
@@ -165,22 +165,22 @@ pub(super) async fn keep_sessions<E: Environment>(
         }
         let now = clock.now();
         let mut operations = Vec::new();
-        if sessions.next_due().is_some_and(|at| at <= now) {
+        if state.next_due().is_some_and(|at| at <= now) {
             let expire = Operation::Expire { sessions_max: SESSIONS_AT_ONCE_MAX };
             let _ = expire.encode(&mut operations);
         }
         // Slices follow each other within milliseconds, which must not count as looks.
         if looked_at.elapsed() >= every {
             looked_at = InstantOf::<E>::now();
-            for (node, start) in gone::<E>(&sessions, &links, &mut silent) {
+            for (node, start) in gone::<E>(&state, &links, &mut silent) {
                 tracing::info!(node_id = %node, "a broker has gone: its clients' sessions are left");
                 let _ = Operation::NodeGone { node, start }.encode(&mut operations);
             }
         }
         if operations.is_empty() {
             // What is due next follows from the log, unless another broker may be gone.
-            if sessions.processes().iter().all(|(node, _)| *node == links.node_id()) {
-                let due = sessions.next_due().map(|at| Duration::from_millis(at.since(now)));
+            if state.processes().iter().all(|(node, _)| *node == links.node_id()) {
+                let due = state.next_due().map(|at| Duration::from_millis(at.since(now)));
                 let rest = E::Runtime::sleep(due.unwrap_or(REST_MAX).min(REST_MAX));
                 tokio::select! {
                     _ = metrics.changed() => {}
@@ -191,7 +191,7 @@ pub(super) async fn keep_sessions<E: Environment>(
         }
         match proposer.propose(now, operations.into(), false).await {
             // More than one command looks at: delayed messages are not to wait for the next turn.
-            Ok(_) if sessions.next_due().is_some_and(|at| at <= now) => {
+            Ok(_) if state.next_due().is_some_and(|at| at <= now) => {
                 let _ = E::Runtime::timeout(ROUTING_MAX, events.routed()).await;
                 pause = Duration::ZERO;
             }
@@ -207,11 +207,11 @@ pub(super) async fn keep_sessions<E: Environment>(
 
 /// Processes that have sessions and have had no link for a while.
 fn gone<E: Environment>(
-    sessions: &SessionStore,
+    state: &ReplicatedState,
     links: &E::Links,
     silent: &mut BTreeMap<(NodeId, u64), u32>,
 ) -> Vec<(NodeId, u64)> {
-    let mut processes = sessions.processes();
+    let mut processes = state.processes();
     let accepted = links.accepted();
     processes.retain(|(node, _)| {
         *node != links.node_id() && !links.is_live(*node) && !accepted.contains(node)

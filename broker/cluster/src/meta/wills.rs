@@ -68,7 +68,7 @@ impl<E: Environment> MetaGroup<E> {
         self.verdicts_applied().await;
         let events = self.session_events();
         let routers = lock(&events.transit.routers).clone();
-        if routers.is_empty() || !self.sessions().has_feature(Feature::KeptWills) {
+        if routers.is_empty() || !self.state().has_feature(Feature::KeptWills) {
             return;
         }
         let log_index = self.machine.applied().get();
@@ -140,7 +140,7 @@ impl<E: Environment> MetaGroup<E> {
 
     /// Where the client of a will is connected, as far as the state knows.
     fn node_of_client(&self, will: &LiveMessage) -> Option<NodeId> {
-        let (client_id, store) = (client_of(will)?, self.sessions());
+        let (client_id, store) = (client_of(will)?, self.state());
         let kept = store.will_holding(client_id).map(|(holder, _)| holder.node);
         kept.or_else(|| store.holding(client_id).map(|(holder, _)| holder.node))
     }
@@ -152,7 +152,7 @@ impl<E: Environment> MetaGroup<E> {
         client_id: &ClientId,
         claim: Claim,
     ) -> Option<impl Future<Output = ()> + Send + use<E>> {
-        let store = self.sessions();
+        let store = self.state();
         let kept = store.will_holding(client_id.as_str());
         kept.filter(|(holder, older)| holder.node == self.node_id() && *older < claim)?;
         let (meta, client_id) = (self.clone(), client_id.clone());
@@ -169,7 +169,7 @@ impl<E: Environment> MetaGroup<E> {
     /// For a broker that sends its clients away: waits until their wills have reached the others, or no
     /// leader is heard.
     pub async fn own_wills_ended(&self) {
-        while self.sessions().has_wills_of(self.node_id()) && self.status().hears_leader {
+        while self.state().has_wills_of(self.node_id()) && self.status().hears_leader {
             E::Runtime::sleep(STOP_PAUSE).await;
         }
         if lock(&self.session_events().transit.routers).contains_key(&self.node_id()) {
@@ -183,7 +183,7 @@ impl<E: Environment> MetaGroup<E> {
         let mut operation = Vec::new();
         let _ = Operation::Will(WillOperation::PublishOrphans).encode(&mut operation);
         while self.raft.metrics().borrow_watched().running_state.is_ok() {
-            if self.sessions().has_orphaned_wills()
+            if self.state().has_orphaned_wills()
                 && self.raft.is_leader()
                 && let next = self.propose_sessions(self.now(), operation.clone().into())
                 && let ((), Ok(slice)) = join(self.wills_passed(), next).await

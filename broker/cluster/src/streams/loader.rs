@@ -5,7 +5,7 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_core::state::SessionStore;
+use broker_core::state::ReplicatedState;
 use broker_core::state::streams::Body;
 use openraft::{AsyncRuntime, Instant};
 
@@ -25,14 +25,14 @@ const STAY_MIN: Duration = Duration::from_millis(20);
 const IDLE: Duration = Duration::from_secs(10);
 
 /// Runs for as long as the broker does.
-pub(crate) async fn load_chunks<E: Environment>(sessions: Arc<SessionStore>) {
-    let wanted = || poll_fn(|context| sessions.streams().poll_wanted(context.waker()));
+pub(crate) async fn load_chunks<E: Environment>(state: Arc<ReplicatedState>) {
+    let wanted = || poll_fn(|context| state.streams().poll_wanted(context.waker()));
     let bytes_of = |bodies: &[Body]| bodies.iter().map(|body| body.bytes().len()).sum::<usize>();
     loop {
         wanted().await;
         let (mut cached, mut bytes) = (VecDeque::new(), 0);
         while E::Runtime::timeout(IDLE, wanted()).await.is_ok() {
-            let own = Arc::clone(&sessions);
+            let own = Arc::clone(&state);
             let loaded = E::blocking(move || Ok(own.streams().load_wanted(LOAD_BYTES))).await;
             let Ok(bodies) = loaded else { return };
             bytes += bytes_of(&bodies);

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use broker_core::cluster_state::Feature;
 use broker_core::feed::FeedError;
 use broker_core::state::streams::{Read, StreamOperation, StreamSpec, StreamStore};
-use broker_core::state::{Operation, OperationOutcome, SessionStore};
+use broker_core::state::{Operation, OperationOutcome, ReplicatedState};
 
 use crate::meta::{MetaGroup, ProposeError, SessionsProposed};
 use crate::{Environment, Process, WallClock};
@@ -18,19 +18,19 @@ use crate::{Environment, Process, WallClock};
 #[derive(Clone)]
 pub struct Streams<E: Environment = Process> {
     meta: MetaGroup<E>,
-    sessions: Arc<SessionStore>,
+    state: Arc<ReplicatedState>,
     clock: E::Clock,
 }
 
 impl<E: Environment> Streams<E> {
     pub(crate) fn new(meta: MetaGroup<E>, clock: E::Clock) -> Self {
-        Self { sessions: meta.sessions(), meta, clock }
+        Self { state: meta.state(), meta, clock }
     }
 
     /// This broker's copy.
     #[must_use]
     pub fn store(&self) -> &StreamStore {
-        self.sessions.streams()
+        self.state.streams()
     }
 
     /// Replaces the set of streams by that of the records with this serial, unless a newer one is in
@@ -67,7 +67,7 @@ impl<E: Environment> Streams<E> {
     }
 
     async fn commit(&self, operation: &Operation<'_>) -> Result<SessionsProposed, FeedError> {
-        if !self.sessions.has_feature(Feature::Streams) {
+        if !self.state.has_feature(Feature::Streams) {
             return Err(FeedError::TooOld);
         }
         let mut encoded = Vec::new();

@@ -13,7 +13,7 @@ use super::retained_store::{RetainedStore, RetainedWriter};
 use super::secret::SharedSecret;
 use crate::router::Message;
 use crate::state::{
-    self, ApplyContext, BatchOrigin, Drops, LiveMessage, Ready, SessionBatch, SessionStore,
+    self, ApplyContext, BatchOrigin, Drops, LiveMessage, Ready, ReplicatedState, SessionBatch,
 };
 use crate::stored::MessageStore;
 use crate::types::NodeId;
@@ -71,12 +71,12 @@ pub struct BatchResult {
     pub effects: Vec<Effect>,
 }
 
-/// The replicated state of one node.
+/// The Raft state machine of one node.
 #[derive(Debug)]
 pub struct ClusterState {
     pub(super) records: RecordsState,
     retained: Arc<RetainedStore>,
-    sessions: Arc<SessionStore>,
+    replicated: Arc<ReplicatedState>,
     secret: SharedSecret,
     feature_level: u16,
 }
@@ -86,7 +86,7 @@ impl Default for ClusterState {
         Self {
             records: RecordsState::default(),
             retained: Arc::default(),
-            sessions: Arc::default(),
+            replicated: Arc::default(),
             secret: SharedSecret::default(),
             feature_level: FEATURE_LEVEL_FIRST,
         }
@@ -94,7 +94,7 @@ impl Default for ClusterState {
 }
 
 impl ClusterState {
-    /// The state that all begins with; seed and messages are as at [`SessionStore::new`].
+    /// The state that all begins with; seed and messages are as at [`ReplicatedState::new`].
     #[must_use]
     pub fn new(seed: u64, messages: Arc<dyn MessageStore>) -> Self {
         Self::sliced(seed, messages, state::SESSIONS_AT_ONCE)
@@ -103,15 +103,15 @@ impl ClusterState {
     /// The same, with steps that serve so many sessions: at least one, and the same on all nodes.
     #[must_use]
     pub fn sliced(seed: u64, messages: Arc<dyn MessageStore>, at_once: u64) -> Self {
-        let mut sessions = SessionStore::new(seed, messages);
-        sessions.at_once = at_once;
-        Self { sessions: Arc::new(sessions), ..Self::default() }
+        let mut replicated = ReplicatedState::new(seed, messages);
+        replicated.at_once = at_once;
+        Self { replicated: Arc::new(replicated), ..Self::default() }
     }
 
     /// Replaces the feature level, as a snapshot that is installed does.
     pub(super) fn set_feature_level(&mut self, level: u16) {
         self.feature_level = level;
-        self.sessions.set_feature_level(level);
+        self.replicated.set_feature_level(level);
     }
 
     /// What may be written, from [`FEATURE_LEVEL_FIRST`] on.
@@ -138,10 +138,10 @@ impl ClusterState {
         &self.retained
     }
 
-    /// The durable sessions; other threads may read them while this one applies.
+    /// Sessions, feeds, streams and wills; other threads may read them while this one applies.
     #[must_use]
-    pub const fn sessions(&self) -> &Arc<SessionStore> {
-        &self.sessions
+    pub const fn replicated(&self) -> &Arc<ReplicatedState> {
+        &self.replicated
     }
 
     /// The cluster's secret, once it has one; other threads may read it while this one applies.
@@ -167,10 +167,10 @@ impl ClusterState {
         for command in commands {
             outcomes.push(match command {
                 Command::ApplyPolicy(change) => {
-                    self.records.apply_change(log_index, &change, &self.sessions)
+                    self.records.apply_change(log_index, &change, &self.replicated)
                 }
                 Command::Records(command) => {
-                    self.records.apply(log_index, *command, &self.sessions, &mut effects)
+                    self.records.apply(log_index, *command, &self.replicated, &mut effects)
                 }
                 Command::Retain(change) => retain(&mut retained, change, limits),
                 Command::DeleteRetained(topic) => retained.delete(&topic),
@@ -180,7 +180,7 @@ impl ClusterState {
                 Command::Sessions(batch) => {
                     let (policy, feature_level) = (&self.records.policy, self.feature_level);
                     let entry = EntryRules { log_index, feature_level, policy, limits };
-                    let applied = apply_sessions(&self.sessions, &mut retained, entry, &batch);
+                    let applied = apply_sessions(&self.replicated, &mut retained, entry, &batch);
                     if !applied.ready.is_empty() {
                         effects.push(Effect::SessionsReady { sessions: applied.ready });
                     }
@@ -204,7 +204,7 @@ impl ClusterState {
                             self.records.policy.set_serial(log_index);
                         }
                         self.feature_level = level;
-                        self.sessions.set_feature_level(level);
+                        self.replicated.set_feature_level(level);
                         effects.push(Effect::FeatureLevelRaised { level });
                     }
                     Outcome::FeatureLevel { level: self.feature_level }
@@ -228,7 +228,7 @@ struct EntryRules<'a> {
 }
 
 fn apply_sessions(
-    sessions: &SessionStore,
+    replicated: &ReplicatedState,
     retained: &mut RetainedWriter<'_>,
     entry: EntryRules<'_>,
     batch: &SessionBatch,
@@ -240,7 +240,7 @@ fn apply_sessions(
     let is_retained: Option<&dyn Fn(&Message) -> bool> =
         Feature::CurrentRetainedOnly.is_in(feature_level).then_some(&is_retained);
     let context = ApplyContext { log_index, policy, retain: &mut retain, is_retained };
-    sessions.apply(batch, context)
+    replicated.apply(batch, context)
 }
 
 fn retain(

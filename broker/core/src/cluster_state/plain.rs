@@ -9,7 +9,7 @@ use super::retained_store::Item;
 use super::{Feature, StateSnapshot};
 use crate::router::Message;
 use crate::sorted::Sorted;
-use crate::state::{PlainSession, SessionsSnapshot};
+use crate::state::{PlainSession, ReplicatedSnapshot};
 use crate::stored::MessageLost;
 
 /// The part of the state that every MQTT broker has.
@@ -33,7 +33,7 @@ impl StateSnapshot {
         Self {
             records: policy.into(),
             retained,
-            sessions: SessionsSnapshot::from_plain(&state.sessions),
+            sessions: ReplicatedSnapshot::from_plain(&state.sessions),
             secret: None,
             feature_level: Feature::StreamedSnapshots.level(),
         }

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::apply::Effect;
 use super::command::Outcome;
-use crate::state::SessionStore;
+use crate::state::ReplicatedState;
 
 /// Commands that are recognised when they come again. The oldest one leaves.
 const REMEMBERED_MAX: usize = 4_096;
@@ -78,7 +78,7 @@ impl RecordsState {
         &mut self,
         log_index: u64,
         command: RecordsCommand,
-        sessions: &SessionStore,
+        state: &ReplicatedState,
         effects: &mut Vec<Effect>,
     ) -> Outcome {
         let RecordsCommand { id, time_millis, edit, trail } = command;
@@ -91,7 +91,7 @@ impl RecordsState {
                 return Outcome::RecordsConflict;
             }
             match self.policy.edited(&edit) {
-                Ok(next) => self.advance(log_index, &shut_out(&self.policy, &next), next, sessions),
+                Ok(next) => self.advance(log_index, &shut_out(&self.policy, &next), next, state),
                 Err(error) => return Outcome::PolicyInvalid { reason: error.to_string() },
             }
         }
@@ -100,7 +100,7 @@ impl RecordsState {
         }
         self.applied.push_back((id, self.policy.serial()));
         if !trail.erasures.is_empty() {
-            sessions.messages().erased();
+            state.messages().erased();
         }
         effects.push(Effect::Audited { id, entries: self.trail.apply(time_millis, trail) });
         Outcome::RecordsApplied { serial: self.policy.serial() }
@@ -111,7 +111,7 @@ impl RecordsState {
         &mut self,
         log_index: u64,
         change: &PolicyChange,
-        sessions: &SessionStore,
+        state: &ReplicatedState,
     ) -> Outcome {
         if self.policy.revision() == change.to {
             // Proposed twice, or it changes nothing.
@@ -119,7 +119,7 @@ impl RecordsState {
         }
         match self.policy.apply(change) {
             Ok(next) => {
-                self.advance(log_index, &next.impact_since(&self.policy), next, sessions);
+                self.advance(log_index, &next.impact_since(&self.policy), next, state);
                 Outcome::PolicyApplied { revision: change.to }
             }
             Err(ChangeError::WrongBase { current, .. }) => Outcome::PolicyConflict { current },
@@ -132,13 +132,13 @@ impl RecordsState {
 
     /// The session of a user who is deleted or suspended ends, as nobody may act as that user any
     /// more; one who gets the name later is not to find it.
-    fn advance(&mut self, log_index: u64, impact: &Impact, next: Policy, sessions: &SessionStore) {
+    fn advance(&mut self, log_index: u64, impact: &Impact, next: Policy, state: &ReplicatedState) {
         let earlier = std::mem::replace(&mut self.policy, next);
         self.policy.set_serial(log_index);
         if matches!(impact, Impact::Users(users) if users.is_empty()) {
             return;
         }
-        sessions.shut_out(impact, &earlier, &self.policy);
+        state.shut_out(impact, &earlier, &self.policy);
     }
 }
 

@@ -29,7 +29,7 @@ use super::secret::{CLUSTER_SECRET_BYTES, ClusterSecret};
 use crate::retained::RetainedMessage;
 use crate::sorted::Sorted;
 use crate::state::streams::AwaitRepair;
-use crate::state::{Garbage, PreparedSessions, SessionStore, SessionsSnapshot};
+use crate::state::{Garbage, PreparedSnapshot, ReplicatedSnapshot, ReplicatedState};
 use crate::stored::{Block, FileRange, RangeReader, Sink, Source};
 
 /// Newest version of the layout.
@@ -46,7 +46,7 @@ const FIRST_LEVEL_VERSION: u8 = 3;
 pub struct StateSnapshot {
     pub(super) records: RecordsState,
     pub(super) retained: Sorted<Item>,
-    pub(super) sessions: SessionsSnapshot,
+    pub(super) sessions: ReplicatedSnapshot,
     pub(super) secret: Option<ClusterSecret>,
     pub(super) feature_level: u16,
 }
@@ -56,7 +56,7 @@ pub struct StateSnapshot {
 pub struct PreparedState {
     records: RecordsState,
     retained: Content,
-    sessions: PreparedSessions,
+    sessions: PreparedSnapshot,
     secret: Option<ClusterSecret>,
     feature_level: u16,
 }
@@ -102,7 +102,7 @@ impl ClusterState {
         StateSnapshot {
             records: self.records.clone(),
             retained: self.retained().snapshot(),
-            sessions: self.sessions().snapshot(),
+            sessions: self.replicated().snapshot(),
             secret: self.secret().get().copied(),
             feature_level: self.feature_level(),
         }
@@ -111,13 +111,13 @@ impl ClusterState {
     /// Replaces the state by a snapshot's. Readers of [`ClusterState::retained`],
     /// [`ClusterState::sessions`] and [`ClusterState::secret`] go on with the same stores.
     pub fn install(&mut self, snapshot: StateSnapshot) {
-        self.swap(snapshot.prepare(self.sessions()));
+        self.swap(snapshot.prepare(self.replicated()));
     }
 
     /// The short second half of [`Self::install`]. It returns the earlier state.
     pub fn swap(&mut self, snapshot: PreparedState) -> Garbage {
         let retained = self.retained().swap(snapshot.retained);
-        let sessions = self.sessions().swap(snapshot.sessions);
+        let sessions = self.replicated().swap(snapshot.sessions);
         let earlier = std::mem::replace(&mut self.records, snapshot.records);
         if !Feature::OwnedRecords.is_in(snapshot.feature_level) {
             // It holds no serial. This one is above the last, and below the next log index.
@@ -134,7 +134,7 @@ impl ClusterState {
 impl StateSnapshot {
     /// The long first half of [`ClusterState::install`], for any thread. `store` is that state's.
     #[must_use]
-    pub fn prepare(self, store: &SessionStore) -> PreparedState {
+    pub fn prepare(self, store: &ReplicatedState) -> PreparedState {
         let Self { records, retained, sessions, secret, feature_level } = self;
         let (retained, sessions) = (RetainedStore::prepare(retained), store.prepare(sessions));
         PreparedState { records, retained, sessions, secret, feature_level }
@@ -253,14 +253,14 @@ impl StateSnapshot {
         let retained = read_retained(&mut reader)?;
         let (sessions, left) = match version {
             4.. => {
-                let sessions = SessionsSnapshot::read(&mut reader, &mut source, feature_level);
+                let sessions = ReplicatedSnapshot::read(&mut reader, &mut source, feature_level);
                 (sessions, reader.left())
             }
-            1 => (Some(SessionsSnapshot::default()), reader.left()),
+            1 => (Some(ReplicatedSnapshot::default()), reader.left()),
             _ => {
                 let rest = content.read(reader.offset(), usize::MAX);
                 let mut rest = Bytes::from(rest.map_err(|_| damaged("session"))?);
-                let sessions = SessionsSnapshot::decode_earlier(&mut rest, version > 2);
+                let sessions = ReplicatedSnapshot::decode_earlier(&mut rest, version > 2);
                 (sessions, rest.len() as u64)
             }
         };

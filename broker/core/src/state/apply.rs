@@ -10,7 +10,7 @@ use super::publish::Receivers;
 use super::sessions::index::Place;
 use super::sessions::leave::Farewell;
 use super::sessions::record::SessionRecord;
-use super::store::{SessionStore, is_membership};
+use super::store::{ReplicatedState, is_membership};
 use super::work::MESSAGE;
 use super::{ALL_SHARDS, shard_of};
 use crate::session::SubscriptionState;
@@ -19,7 +19,7 @@ use crate::types::Millis;
 /// Proposers that are remembered; the one that started first is forgotten beyond that.
 const PROPOSERS_MAX: usize = 1024;
 
-impl SessionStore {
+impl ReplicatedState {
     /// Applies a batch; the second time it changes nothing and answers the same.
     pub fn apply<'a>(
         &'a self,
@@ -50,7 +50,7 @@ impl SessionStore {
 
 /// A batch that is being applied.
 pub(super) struct Applying<'a> {
-    pub(super) store: &'a SessionStore,
+    pub(super) store: &'a ReplicatedState,
     pub(super) control: MutexGuard<'a, Control>,
     pub(super) origin: BatchOrigin,
     pub(super) now: Millis,
@@ -63,7 +63,7 @@ pub(super) struct Applying<'a> {
 
 impl<'a> Applying<'a> {
     fn new(
-        store: &'a SessionStore,
+        store: &'a ReplicatedState,
         origin: BatchOrigin,
         now: Millis,
         limits: SessionLimits,

@@ -1,4 +1,4 @@
-//! Replaces all sessions in two steps: a long one on any thread, and a swap. Pure.
+//! Installs a snapshot in two steps: a long one on any thread, and a swap. Pure.
 
 use std::sync::Arc;
 use std::task::Waker;
@@ -8,15 +8,15 @@ use super::control::{Control, SessionTotals};
 use super::sessions::index::{Index, Place};
 use super::sessions::shard::Shard;
 use super::sessions::table::Records;
-use super::store::{SessionStore, Turns};
+use super::store::{ReplicatedState, Turns};
 use super::wills::Wills;
 use super::work::Garbage;
 use crate::state::feeds::FeedsState;
 use crate::state::streams::StreamsState;
 
-/// The sessions of a snapshot, with all that follows from them.
+/// A snapshot with its indexes rebuilt.
 #[derive(Debug)]
-pub(crate) struct PreparedSessions {
+pub(crate) struct PreparedSnapshot {
     control: Control,
     shards: Vec<Shard>,
     index: Index,
@@ -26,7 +26,7 @@ pub(crate) struct PreparedSessions {
     wills: Wills,
 }
 
-impl PreparedSessions {
+impl PreparedSnapshot {
     pub(super) fn new(
         seed: u64,
         mut control: Control,
@@ -55,11 +55,11 @@ impl PreparedSessions {
     }
 }
 
-impl SessionStore {
+impl ReplicatedState {
     /// Replaces everything, and returns the earlier state. Whoever asks for routes meanwhile gets
     /// those of before.
-    pub(crate) fn swap(&self, prepared: PreparedSessions) -> Garbage {
-        let PreparedSessions {
+    pub(crate) fn swap(&self, prepared: PreparedSnapshot) -> Garbage {
+        let PreparedSnapshot {
             mut control,
             mut shards,
             mut index,

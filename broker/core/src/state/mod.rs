@@ -49,7 +49,7 @@ pub use consumer_groups::{
 pub use control::{AwayTotals, SessionTotals};
 pub use delayed::validation::Unjudged;
 pub use form::{MessageForm, WillForm};
-pub(crate) use install::PreparedSessions;
+pub(crate) use install::PreparedSnapshot;
 pub use keys::{IdempotencyKey, KeyOutcome, KeyedForm};
 pub use operation::{
     AttachForm, DelayForm, DelayLimits, GroupForm, Operation, Pick, PublisherForm, SessionRef,
@@ -62,8 +62,8 @@ pub use sessions::index::{DurableGroup, DurableRoute};
 pub(crate) use sessions::inspect::StoredQueue;
 pub use sessions::record::Outbound;
 pub use sessions::totals::ShardTotals;
-pub use snapshot::{PlainSession, SessionsSnapshot};
-pub use store::{SessionStore, SessionView};
+pub use snapshot::{PlainSession, ReplicatedSnapshot};
+pub use store::{ReplicatedState, SessionView};
 pub use undelivered::{Loss, UNDELIVERED_TOPIC, Undelivered};
 pub use wills::{KeepForm, WillKeeping, WillOperation};
 pub use work::{Aftermath, Garbage};

@@ -10,7 +10,7 @@ use broker_admin_api::{MessagePlace, PersonRequest, PersonStep};
 use super::apply::Applying;
 use super::batch::OperationOutcome;
 use super::operation::{Operation, SessionRef};
-use super::store::SessionStore;
+use super::store::ReplicatedState;
 use super::{SHARDS, SessionKey};
 use crate::person::{Found, STEP_WORK, has_topic, is_user};
 use crate::session::UserHash;
@@ -32,7 +32,7 @@ pub struct QueueSearch {
     pub next: Option<PersonStep>,
 }
 
-impl SessionStore {
+impl ReplicatedState {
     /// The Client Identifiers and stored user names of the user's sessions.
     #[must_use]
     pub fn sessions_of(&self, person: &PersonRequest) -> Vec<(SessionKey, Arc<str>)> {

@@ -1,4 +1,4 @@
-//! All durable sessions as of the last applied log entry. Pure; read by workers while the cluster
+//! The replicated state as of the last applied log entry. Pure; read by workers while the cluster
 //! thread writes.
 
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU32, AtomicU64, Ordering};
@@ -32,9 +32,9 @@ pub struct SessionView {
     pub sent_to: u64,
 }
 
-/// All durable sessions.
+/// This node's copy of the replicated state. Each part has its own type.
 #[derive(Debug)]
-pub struct SessionStore {
+pub struct ReplicatedState {
     pub(super) seed: u64,
     /// The most sessions that get a message in one step.
     pub(crate) at_once: u64,
@@ -74,14 +74,14 @@ pub(super) fn is_membership(subscription: &SubscriptionState) -> bool {
     subscription.options.qos != QoS::AtMostOnce && is_shared(&subscription.filter)
 }
 
-impl Default for SessionStore {
+impl Default for ReplicatedState {
     fn default() -> Self {
         Self::new(0x5DEE_CE66_D012_4567, Arc::new(Cache::default()))
     }
 }
 
-impl SessionStore {
-    /// A store without sessions. The seed is this node's own: nothing that is replicated depends on
+impl ReplicatedState {
+    /// An empty state. The seed is this node's own: nothing that is replicated depends on
     /// it; one that is unpredictable keeps clients from choosing topics whose levels collide.
     /// `messages` keeps the queued messages.
     #[must_use]

@@ -14,7 +14,7 @@ use crate::stored::{FileRange, Sink, Source};
 use crate::types::{Millis, NodeId, PacketId, QoS};
 
 pub(super) struct Machine {
-    pub(super) store: SessionStore,
+    pub(super) store: ReplicatedState,
     pub(super) policy: Policy,
     pub(super) limits: SessionLimits,
     pub(super) now: Millis,
@@ -27,7 +27,7 @@ pub(super) struct Machine {
 impl Machine {
     pub(super) fn new() -> Self {
         Self {
-            store: SessionStore::default(),
+            store: ReplicatedState::default(),
             policy: open_policy(),
             limits: SessionLimits::default(),
             now: Millis(1_000_000),
@@ -210,7 +210,8 @@ impl Machine {
         let count = bytes.len() as u64;
         let content = FileRange::new(Arc::new(bytes), 0, count);
         let mut reader = content.reader();
-        let snapshot = SessionsSnapshot::read(&mut reader, &mut source, FEATURE_LEVEL_MAX).unwrap();
+        let snapshot =
+            ReplicatedSnapshot::read(&mut reader, &mut source, FEATURE_LEVEL_MAX).unwrap();
         assert_eq!(reader.left(), 0);
         let before = std::mem::take(&mut self.store);
         self.store.at_once = before.at_once;

@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 
 use super::control::Control;
 use super::sessions::record::SessionRecord;
-use super::store::SessionStore;
+use super::store::ReplicatedState;
 
 /// A look at a session.
 pub(super) const LOOK: u64 = 1;
@@ -74,7 +74,7 @@ impl Control {
     }
 }
 
-impl SessionStore {
+impl ReplicatedState {
     /// The work of one slice.
     pub(super) const fn slice(&self) -> u64 {
         self.at_once * MESSAGE

@@ -18,7 +18,7 @@ impl InForce {
         entries.sort_by_key(|it| it.running.as_ref().map(|it| it.extension.setup.spec.order));
         // Below that level the replicated state publishes its wills and delayed messages unchecked.
         let enforced =
-            || meta.enforced_serial().filter(|_| meta.sessions().has_feature(Feature::Verdicts));
+            || meta.enforced_serial().filter(|_| meta.state().has_feature(Feature::Verdicts));
         entries.into_iter().map(|entry| status(entry, enforced(), only.is_some())).collect()
     }
 }

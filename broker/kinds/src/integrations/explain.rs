@@ -19,26 +19,26 @@ impl Integrations {
         message: &Message,
         can_be_told: bool,
     ) -> Vec<WayIntegration> {
-        let sessions = self.site.meta.sessions();
+        let state = self.site.meta.state();
         let without_room = if can_be_told { Outcome::Refused } else { Outcome::Dropped };
         let one = |(name, takes): (String, bool)| {
             let (outcome, why) = match takes {
-                _ if sessions.is_disk_low() => (without_room, "the disk is nearly full"),
+                _ if state.is_disk_low() => (without_room, "the disk is nearly full"),
                 false => (without_room, "it has no room for the message"),
                 true => (Outcome::Stored, "it is kept for replay"),
             };
             WayIntegration { kind: IntegrationKind::Stream, name, outcome, why: why.into() }
         };
-        let all = sessions.try_streams(stamp, message).into_iter().map(one);
+        let all = state.try_streams(stamp, message).into_iter().map(one);
         let (refusing, others): (Vec<_>, _) = all.partition(|it| it.outcome == Outcome::Refused);
         if refusing.is_empty() { others } else { refusing }
     }
 
     /// Those whose feeds want the message, by kind and name. With `runs_sql` it may take long.
     pub fn explain(&self, stamp: &Stamp, message: &Message, runs_sql: bool) -> Vec<WayIntegration> {
-        let sessions = self.site.meta.sessions();
-        let wanting = sessions.feeds().try_offer(stamp, message);
-        let streams = sessions.try_streams(stamp, message);
+        let state = self.site.meta.state();
+        let wanting = state.feeds().try_offer(stamp, message);
+        let streams = state.try_streams(stamp, message);
         let by_stream = |record: &Opaque| {
             let RuleRecord(spec) = (!streams.is_empty()).then(|| record.read())??;
             let is_kept = streams.get(&spec.stream?.name).filter(|takes| **takes)?;

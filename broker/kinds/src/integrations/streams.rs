@@ -72,9 +72,9 @@ impl Integrations {
 
     /// The groups of a stream, ordered by name.
     pub fn stream_groups(&self, stream: &str) -> Vec<StreamGroupStatus> {
-        let sessions = self.site.meta.sessions();
-        let time_of = |offset| sessions.streams().id_near(stream, offset).map(seconds);
-        let groups = sessions.stream_groups(stream).into_iter().map(|group| StreamGroupStatus {
+        let state = self.site.meta.state();
+        let time_of = |offset| state.streams().id_near(stream, offset).map(seconds);
+        let groups = state.stream_groups(stream).into_iter().map(|group| StreamGroupStatus {
             name: group.name,
             declared: group.is_declared,
             members: group.members,
@@ -89,8 +89,8 @@ impl Integrations {
 
     /// How far a feed is behind its stream; `None` if it has none.
     pub(super) fn backlog(&self, feed: &str) -> Option<StreamBacklog> {
-        let sessions = self.site.meta.sessions();
-        let (store, place) = (sessions.streams(), sessions.feeds().place(feed)?);
+        let state = self.site.meta.state();
+        let (store, place) = (state.streams(), state.feeds().place(feed)?);
         let (bounds, (_, offset)) = (store.bounds(&place.stream)?, next_of(store, &place)?);
         let lag = bounds.end.saturating_sub(offset.max(bounds.first));
         Some(StreamBacklog { stream: place.stream, lag })

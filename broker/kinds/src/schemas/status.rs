@@ -23,7 +23,7 @@ impl InForce {
             return Vec::new();
         }
         // Below that level the replicated state publishes its wills and delayed messages unchecked.
-        let has_verdicts = meta.sessions().has_feature(Feature::Verdicts);
+        let has_verdicts = meta.state().has_feature(Feature::Verdicts);
         let enforced = meta.enforced_serial().filter(|_| has_verdicts);
         let queue_of = integrations.queues();
         let status = |entry: &Entry| {

@@ -101,7 +101,7 @@ impl Ledger {
             let lost = self.with(|state| state.promised.difference(&state.arrived).next().copied());
             let lost = lost.filter(|_| !cluster.is_in_memory);
             let mut nodes = cluster.nodes().into_iter();
-            let waiting = nodes.find(|node| node.meta.sessions().unjudged_numbers().is_some());
+            let waiting = nodes.find(|node| node.meta.state().unjudged_numbers().is_some());
             lost.map(|seq| format!("{STEADY}:{seq} was acknowledged and has not arrived"))
                 .or(waiting.map(|node| format!("{} has a message without a verdict", node.id)))
         };
@@ -130,7 +130,7 @@ pub(crate) async fn start(
     mut random: Random,
     numbers: &Numbers,
 ) -> Result<Ledger, String> {
-    let is_old = |node: &Arc<Node>| !node.meta.sessions().has_feature(Feature::Verdicts);
+    let is_old = |node: &Arc<Node>| !node.meta.state().has_feature(Feature::Verdicts);
     let level = || cluster.nodes().iter().any(is_old).then(|| "the feature level".to_owned());
     within(PATIENCE, level).await.map_or(Ok(()), Err)?;
     commit(cluster, &put(STEADY, STEADY_DIVISOR, Some(DIVERTED))).await;

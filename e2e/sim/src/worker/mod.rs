@@ -10,7 +10,7 @@ use broker_cluster::WallClock;
 use broker_cluster::threads::{InterestUpdateId, ToHub, ToWorker, WorkerHandle, WorkerId};
 use broker_core::engine::{ConnectionOrigin, DelayedLimits, Engine, EngineConfig, Intake};
 use broker_core::retained::RetainedSource;
-use broker_core::state::{DelayLimits, SessionStore};
+use broker_core::state::{DelayLimits, ReplicatedState};
 use broker_core::types::{Claim, ClientId, ConnectionId, Millis, NodeId};
 use broker_policy::Policy;
 use bytes::Bytes;
@@ -68,7 +68,7 @@ pub(crate) struct WorkerParts {
     pub(crate) history: History,
     pub(crate) policy: Arc<Policy>,
     pub(crate) retained: Arc<dyn RetainedSource>,
-    pub(crate) sessions: Arc<SessionStore>,
+    pub(crate) sessions: Arc<ReplicatedState>,
     /// Whether the clients' sessions stay in the engine.
     pub(crate) is_in_memory: bool,
     pub(crate) hub: mpsc::Sender<ToHub>,

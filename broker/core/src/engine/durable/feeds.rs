@@ -15,7 +15,7 @@ use crate::feed::{EVENTS_PREFIX, Stamp};
 use crate::router::{Message, Route};
 use crate::session::SessionSlot;
 use crate::state::feeds::FeedOperation;
-use crate::state::{MessageForm, Operation, SessionStore};
+use crate::state::{MessageForm, Operation, ReplicatedState};
 use crate::types::{ConnectionId, Millis};
 
 /// Bytes of uncommitted messages that no publisher waits for. Beyond that their publishers are not
@@ -37,7 +37,7 @@ impl Engine {
     /// Serves the feeds of `store`, while the clients' sessions stay in memory.
     /// [`Self::with_durable_sessions`] serves both.
     #[must_use]
-    pub fn with_feeds_only(self, store: Arc<SessionStore>) -> Self {
+    pub fn with_feeds_only(self, store: Arc<ReplicatedState>) -> Self {
         let mut engine = self.with_durable_sessions(store);
         if let Some(durable) = engine.durable.get_mut() {
             durable.keeps_sessions = false;

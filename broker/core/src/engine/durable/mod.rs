@@ -33,7 +33,7 @@ use crate::engine::events::Events;
 use crate::engine::parts::Proposals;
 use crate::router::Route;
 use crate::session::SessionSlot;
-use crate::state::{Operation, Outbound, SessionStore};
+use crate::state::{Operation, Outbound, ReplicatedState};
 use crate::types::{Millis, QoS};
 
 /// Bytes of operations that are proposed together; a longer one is proposed alone.
@@ -63,7 +63,7 @@ struct Batch {
 /// An engine's part in durable sessions.
 #[derive(Debug)]
 pub(super) struct Durable {
-    store: Arc<SessionStore>,
+    store: Arc<ReplicatedState>,
     /// False where the state keeps only feeds, and the clients' sessions stay in memory.
     keeps_sessions: bool,
     /// See [`Engine::leave_wills`].
@@ -108,12 +108,12 @@ impl DurablePart {
     }
 
     /// The store, if it keeps the clients' sessions.
-    pub(super) fn session_store(&self) -> Option<&SessionStore> {
+    pub(super) fn session_store(&self) -> Option<&ReplicatedState> {
         self.get().map(|durable| &*durable.store)
     }
 
     /// The store, wherever the sessions live.
-    pub(super) fn store(&self) -> Option<&Arc<SessionStore>> {
+    pub(super) fn store(&self) -> Option<&Arc<ReplicatedState>> {
         self.proposer().map(|durable| &durable.store)
     }
 
@@ -144,7 +144,7 @@ impl Engine {
     /// Has sessions that outlive their connections kept by the replicated state, of which `store`
     /// is this node's copy.
     #[must_use]
-    pub fn with_durable_sessions(mut self, store: Arc<SessionStore>) -> Self {
+    pub fn with_durable_sessions(mut self, store: Arc<ReplicatedState>) -> Self {
         self.durable = DurablePart(Some(Box::new(Durable {
             store,
             keeps_sessions: true,

@@ -35,7 +35,7 @@ use crate::connection::ConnectionSlot;
 use crate::router::Message;
 use crate::session::SessionSlot;
 use crate::state::streams::{Item, Read, StreamStore};
-use crate::state::{Selection, SessionStore};
+use crate::state::{ReplicatedState, Selection};
 use crate::types::{Millis, QoS};
 
 /// The work of all readers in one pass: about a millisecond. A look at a small message counts 1.
@@ -76,7 +76,7 @@ enum Next {
 /// One reader's turn.
 struct Turn<'a> {
     now: Millis,
-    store: &'a SessionStore,
+    store: &'a ReplicatedState,
     key: Key,
     connection: ConnectionSlot,
     /// Whether its messages go by way of a durable queue.
@@ -135,7 +135,7 @@ impl Engine {
     }
 
     /// Returns the work done.
-    fn give_turn(&mut self, now: Millis, store: &SessionStore, key: Key) -> Option<usize> {
+    fn give_turn(&mut self, now: Millis, store: &ReplicatedState, key: Key) -> Option<usize> {
         let session = self.sessions.get(key.slot)?;
         let mut reader = self.readers.begin_turn(key)?;
         let is_open = |slot: &_| self.connections.at(*slot).is_some_and(|it| it.is_open());

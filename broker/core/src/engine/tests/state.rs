@@ -9,14 +9,14 @@ use crate::cluster_state::FEATURE_LEVEL_MAX;
 use crate::engine::*;
 use crate::router::Message;
 use crate::state::{
-    ApplyContext, BatchOrigin, Operation, OperationOutcome, Ready, SessionBatch,
-    SessionBatchResult, SessionLimits, SessionStore,
+    ApplyContext, BatchOrigin, Operation, OperationOutcome, Ready, ReplicatedState, SessionBatch,
+    SessionBatchResult, SessionLimits,
 };
 use crate::types::*;
 
 /// A node's part in the state.
 pub(super) struct StateRig {
-    pub(super) store: Arc<SessionStore>,
+    pub(super) store: Arc<ReplicatedState>,
     pub(super) node: NodeId,
     pub(super) limits: SessionLimits,
     log: Arc<Mutex<u64>>,
@@ -54,7 +54,7 @@ impl Rig {
         rig
     }
 
-    pub(super) fn join(&mut self, node: NodeId, store: Arc<SessionStore>, log: Arc<Mutex<u64>>) {
+    pub(super) fn join(&mut self, node: NodeId, store: Arc<ReplicatedState>, log: Arc<Mutex<u64>>) {
         let config = EngineConfig { node, ..EngineConfig::default() };
         let fresh = Engine::new(config, Arc::new(open_policy()), self.retained.clone());
         let engine = std::mem::replace(&mut self.engine, fresh);
@@ -175,7 +175,7 @@ impl Rig {
         self.settle();
     }
 
-    pub(super) fn store(&self) -> &SessionStore {
+    pub(super) fn store(&self) -> &ReplicatedState {
         &self.state.as_ref().unwrap().store
     }
 

@@ -13,7 +13,7 @@ use super::work_queue::{Job, MEMBERS_MAX, Tally, WorkQueue};
 use super::{MemberId, Position, Selection};
 use crate::state::feeds::NUMBERS_PER_MILLI;
 use crate::state::streams::{Bounds, GroupStart, StreamStore};
-use crate::state::{OperationOutcome, SessionStore};
+use crate::state::{OperationOutcome, ReplicatedState};
 use crate::types::{Millis, NodeId};
 
 /// The groups of a stream that members have made.
@@ -246,7 +246,7 @@ impl Groups {
     }
 }
 
-impl SessionStore {
+impl ReplicatedState {
     /// The groups of a stream, by name.
     #[must_use]
     pub fn stream_groups(&self, stream: &str) -> Vec<GroupStatus> {

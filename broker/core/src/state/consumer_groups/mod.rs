@@ -19,7 +19,7 @@ pub use operation::{
 };
 pub(crate) use work_queue::{Job, SUPPLY};
 
-use super::store::{SessionStore, lock};
+use super::store::{ReplicatedState, lock};
 use crate::stored::{RangeReader, Sink};
 use crate::types::ClientId;
 
@@ -64,7 +64,7 @@ impl Reading {
     }
 }
 
-impl SessionStore {
+impl ReplicatedState {
     pub(super) fn reading(&self) -> MutexGuard<'_, Reading> {
         lock(&self.reading)
     }

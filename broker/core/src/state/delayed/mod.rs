@@ -15,7 +15,7 @@ use super::apply::Applying;
 use super::batch::OperationOutcome;
 use super::operation::{DelayForm, DelayLimits, Operation};
 use super::publish::Due;
-use super::store::SessionStore;
+use super::store::ReplicatedState;
 use crate::cluster_state::Feature;
 use crate::person::{has_topic, is_user};
 use crate::router::Message;
@@ -160,7 +160,7 @@ impl Delayed {
     }
 }
 
-impl SessionStore {
+impl ReplicatedState {
     /// One delayed message.
     #[must_use]
     pub fn delayed_message(&self, key: DelayedKey) -> Option<Arc<Message>> {
@@ -196,7 +196,7 @@ impl Applying<'_> {
         self.control.delayed.take(key).map_or(OperationOutcome::Stale, |_| OperationOutcome::Done)
     }
 
-    /// Drops a user's messages. Among very many, [`SessionStore::delayed_erasures`] has found those
+    /// Drops a user's messages. Among very many, [`ReplicatedState::delayed_erasures`] has found those
     /// that are not due.
     pub(super) fn forget_delayed(&mut self, person: &PersonRequest) {
         let all = &mut self.control.delayed;

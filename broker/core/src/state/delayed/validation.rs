@@ -13,7 +13,7 @@ use crate::router::Message;
 use crate::state::apply::Applying;
 use crate::state::batch::OperationOutcome;
 use crate::state::form::MessageForm;
-use crate::state::store::{SessionStore, lock};
+use crate::state::store::{ReplicatedState, lock};
 use crate::types::Millis;
 
 /// A due message that waits for its verdict.
@@ -27,7 +27,7 @@ pub struct Unjudged {
     pub message: Arc<Message>,
 }
 
-impl SessionStore {
+impl ReplicatedState {
     /// The oldest messages that wait for a verdict, up to the one that reaches a limit. If there is none,
     /// `waker` is woken when one comes.
     #[must_use]

@@ -9,7 +9,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::table::Slot;
-use crate::state::store::SessionStore;
+use crate::state::store::ReplicatedState;
 use crate::state::{SHARDS, SessionKey};
 
 /// A queue gets a new mark after this part of its age. That limits the error to about a quarter,
@@ -51,7 +51,7 @@ struct Mark {
 impl QueueAges {
     /// Takes a sample at `now`, the time since any fixed moment. It reads each session once and no
     /// message, in short steps.
-    pub fn sample(&mut self, store: &SessionStore, now: Duration) -> OldestQueued {
+    pub fn sample(&mut self, store: &ReplicatedState, now: Duration) -> OldestQueued {
         let mut oldest = OldestQueued::default();
         let mut earlier = std::mem::take(&mut self.shards);
         store.scan(|number, slot, record| {

@@ -70,9 +70,9 @@ fn a_claim_goes_along_with_a_snapshot_and_one_of_before_claims_has_none() {
     let count = bytes.len() as u64;
     let content = FileRange::new(Arc::new(bytes::Bytes::from(bytes)), 0, count);
     let mut reader = content.reader();
-    let snapshot = SessionsSnapshot::read(&mut reader, &mut Source::default(), 2).unwrap();
+    let snapshot = ReplicatedSnapshot::read(&mut reader, &mut Source::default(), 2).unwrap();
     assert_eq!(reader.left(), 0);
-    machine.store = SessionStore::default();
+    machine.store = ReplicatedState::default();
     machine.store.install(snapshot);
     let any = machine.one(attach(claim(1, 1), false));
     assert!(matches!(any, OperationOutcome::Attached { session_present: true, .. }));

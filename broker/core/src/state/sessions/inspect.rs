@@ -9,7 +9,7 @@ use super::record::SessionRecord;
 use super::table::Slot;
 use crate::session::Since;
 use crate::session::inspect::{filters, queued, unix_seconds};
-use crate::state::store::SessionStore;
+use crate::state::store::ReplicatedState;
 
 /// The queue of a durable session, which its engine doesn't know.
 #[derive(Debug, Default)]
@@ -20,7 +20,7 @@ pub(crate) struct StoredQueue {
     pub(crate) drops: ClientDrops,
 }
 
-impl SessionStore {
+impl ReplicatedState {
     /// Offers the page those sessions of these shards that have no connection.
     pub fn list_offline(&self, shards: impl Iterator<Item = usize>, page: &mut ClientPage<'_>) {
         if let Some(query) = page.plain_query() {

@@ -11,14 +11,14 @@ use super::shard::Shard;
 use super::table::Slot;
 use crate::codec::packet::SubscriptionOptions;
 use crate::state::SHARDS;
-use crate::state::store::SessionStore;
+use crate::state::store::ReplicatedState;
 use crate::survey::{
     DELAYED_STEP, DelayedKey, HeldMessage, Holder, STEP_WORK, SubscriptionVisitor, show,
 };
 use crate::types::{Millis, QoS};
 use crate::way::{Fate, Probe, Reception};
 
-impl SessionStore {
+impl ReplicatedState {
     /// Shows the Subscriptions of all sessions from this Client Identifier on.
     pub fn show_subscriptions(&self, first: &str, visitor: &mut impl SubscriptionVisitor) {
         self.walk(first, |record| {

@@ -16,7 +16,7 @@ use crate::cluster_state::Feature;
 use crate::session::UserHash;
 use crate::state::apply::Applying;
 use crate::state::control::Control;
-use crate::state::store::SessionStore;
+use crate::state::store::ReplicatedState;
 use crate::state::work::{CHANGE, LOOK, copy_of};
 use crate::state::{Ready, SHARDS, SessionKey};
 use crate::types::NodeId;
@@ -138,7 +138,7 @@ impl Control {
     }
 }
 
-impl SessionStore {
+impl ReplicatedState {
     /// Ends the sessions within `impact` whose users are deleted or no longer admitted.
     pub(crate) fn shut_out(&self, impact: &Impact, earlier: &Policy, policy: &Policy) {
         let users = match impact {

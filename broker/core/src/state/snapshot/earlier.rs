@@ -9,13 +9,13 @@ use serde::de::DeserializeOwned;
 
 use super::form::{form_of, record_of};
 use super::write::Places;
-use super::{Records, SessionsSnapshot};
+use super::{Records, ReplicatedSnapshot};
 use crate::router::Message;
 use crate::state::delayed::Delayed;
 use crate::state::sessions::entry::Entry;
 use crate::stored::{Cache, MessageStore, Sink};
 
-impl SessionsSnapshot {
+impl ReplicatedSnapshot {
     /// Writes the sessions for members that may know no other layout.
     pub(crate) fn write_earlier(&self, sink: &mut Sink<'_>) -> io::Result<()> {
         sink.put_part(&self.control)?;
@@ -86,7 +86,7 @@ mod tests {
     use bytes::Bytes;
 
     use crate::state::testing::{Machine, session};
-    use crate::state::{SessionStore, SessionsSnapshot};
+    use crate::state::{ReplicatedSnapshot, ReplicatedState};
     use crate::stored::Sink;
     use crate::types::QoS;
 
@@ -112,10 +112,10 @@ mod tests {
         assert_eq!(bytes[behind + 12..behind + 12 + first.len()], first);
 
         let mut bytes = Bytes::from(bytes);
-        let read = SessionsSnapshot::decode_earlier(&mut bytes, true).unwrap();
+        let read = ReplicatedSnapshot::decode_earlier(&mut bytes, true).unwrap();
         assert!(bytes.is_empty());
         let before = machine.encoded();
-        machine.store = SessionStore::default();
+        machine.store = ReplicatedState::default();
         machine.store.install(read);
         assert_eq!(machine.encoded(), before);
         assert_eq!(machine.payloads("b"), ["one", "two"]);

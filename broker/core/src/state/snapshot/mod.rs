@@ -1,4 +1,4 @@
-//! Durable sessions as of one moment, and as bytes. Pure.
+//! The replicated state as of one moment, and as bytes. Pure.
 //!
 //! Layout, little endian: `[u32 length][control][u64 sessions]`, then per session `[u32 messages]`,
 //! those messages, which no session before it has, as they stand in files (`stored/record.rs`), and
@@ -24,20 +24,20 @@ use std::sync::Arc;
 
 use super::control::Control;
 use super::delayed::Delayed;
-use super::install::PreparedSessions;
+use super::install::PreparedSnapshot;
 use super::sessions::broadcast::Broadcasts;
 use super::sessions::sweep::Sweeps;
 use super::sessions::table::Records;
-use super::store::SessionStore;
+use super::store::ReplicatedState;
 use crate::state::feeds::FeedsState;
 use crate::state::streams::StreamsState;
 
 use form::ControlForm;
 pub use plain::PlainSession;
 
-/// Durable sessions as of one moment: cheap to take, expensive to write.
+/// The replicated state as of one moment: cheap to take, expensive to write.
 #[derive(Debug, Clone, Default)]
-pub struct SessionsSnapshot {
+pub struct ReplicatedSnapshot {
     control: ControlForm,
     records: Records,
     delayed: Delayed,
@@ -50,9 +50,9 @@ pub struct SessionsSnapshot {
     wills: super::wills::Wills,
 }
 
-impl SessionStore {
-    /// The sessions as of now.
-    pub(crate) fn snapshot(&self) -> SessionsSnapshot {
+impl ReplicatedState {
+    /// The state as of now.
+    pub(crate) fn snapshot(&self) -> ReplicatedSnapshot {
         let control = self.control();
         let index = self.read_index();
         let last = |(key, group): (&Arc<str>, &super::sessions::group::Group)| {
@@ -67,7 +67,7 @@ impl SessionStore {
         drop(index);
         let records = Records(Arc::new(std::array::from_fn(|at| self.shard_at(at).table.clone())));
         let feeds = self.feeds().state().clone();
-        SessionsSnapshot {
+        ReplicatedSnapshot {
             control: form,
             records,
             delayed,
@@ -82,9 +82,10 @@ impl SessionStore {
     }
 
     /// Builds what [`Self::swap`] needs. It takes long, and locks no session.
-    pub(crate) fn prepare(&self, snapshot: SessionsSnapshot) -> PreparedSessions {
+    pub(crate) fn prepare(&self, snapshot: ReplicatedSnapshot) -> PreparedSnapshot {
         let ControlForm { attachments, proposers, turns } = snapshot.control;
-        let SessionsSnapshot { records, delayed, broadcasts, sweeps, feeds, wills, .. } = snapshot;
+        let ReplicatedSnapshot { records, delayed, broadcasts, sweeps, feeds, wills, .. } =
+            snapshot;
         let control = Control {
             attachments,
             proposers,
@@ -95,12 +96,12 @@ impl SessionStore {
             ..Control::default()
         };
         let queues = (feeds, snapshot.streams, snapshot.reading);
-        PreparedSessions::new(self.seed, control, records, turns, queues, wills)
+        PreparedSnapshot::new(self.seed, control, records, turns, queues, wills)
     }
 
     /// Replaces everything by a snapshot's.
     #[cfg(test)]
-    pub(crate) fn install(&self, snapshot: SessionsSnapshot) {
+    pub(crate) fn install(&self, snapshot: ReplicatedSnapshot) {
         self.swap(self.prepare(snapshot));
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use super::{ControlForm, Records, SessionsSnapshot};
+use super::{ControlForm, Records, ReplicatedSnapshot};
 use crate::router::Message;
 use crate::session::{DeliveryState, InFlightState, ReaderTag, SessionState};
 use crate::state::packet_id_of;
@@ -29,7 +29,7 @@ impl PlainSession {
 /// Messages by address, so that a message of many queues is kept once.
 type Shared = (HashMap<*const Message, StoredMessage>, Cache);
 
-impl SessionsSnapshot {
+impl ReplicatedSnapshot {
     /// A snapshot of sessions with distinct Client Identifiers.
     pub(crate) fn from_plain(sessions: &[PlainSession]) -> Self {
         let mut shared = Shared::default();

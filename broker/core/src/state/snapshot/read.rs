@@ -5,14 +5,14 @@ use std::sync::Arc;
 use bytes::Buf;
 
 use super::form::{ClaimedForm, record_of};
-use super::{Records, SessionsSnapshot};
+use super::{Records, ReplicatedSnapshot};
 use crate::cluster_state::Feature;
 use crate::state::consumer_groups::Reading;
 use crate::state::delayed::Delayed;
 use crate::state::sessions::record::SessionRecord;
 use crate::stored::{RangeReader, Source};
 
-impl SessionsSnapshot {
+impl ReplicatedSnapshot {
     /// Reads what [`Self::write`] wrote at this feature level, and leaves what is behind it. `None` for
     /// anything else.
     pub(crate) fn read(

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::io;
 
-use super::SessionsSnapshot;
+use super::ReplicatedSnapshot;
 use super::form::{ClaimedForm, form_of};
 use crate::cluster_state::Feature;
 use crate::stored::{MessageKey, Sink, StoredMessage};
@@ -29,7 +29,7 @@ impl Places {
     }
 }
 
-impl SessionsSnapshot {
+impl ReplicatedSnapshot {
     /// Writes the sessions as they stand at this feature level.
     pub(crate) fn write(&self, sink: &mut Sink<'_>, feature_level: u16) -> io::Result<()> {
         let has_claims = Feature::Claims.is_in(feature_level);

@@ -6,9 +6,9 @@ use crate::feed::{EVENTS_PREFIX, Stamp};
 use crate::router::Message;
 use crate::state::apply::Applying;
 use crate::state::streams::{StreamOperation, StreamSpec};
-use crate::state::{MessageForm, OperationOutcome, SessionStore};
+use crate::state::{MessageForm, OperationOutcome, ReplicatedState};
 
-impl SessionStore {
+impl ReplicatedState {
     /// The streams that want a client's message, and whether each has room for it. Nothing is stored.
     #[must_use]
     pub fn try_streams(&self, stamp: &Stamp, message: &Message) -> BTreeMap<String, bool> {

@@ -16,7 +16,7 @@ use super::applied::Ready;
 use super::apply::Applying;
 use super::publish::DueWill;
 use super::sessions::record::StoredWill;
-use super::store::{SessionStore, lock};
+use super::store::{ReplicatedState, lock};
 use super::work::CHANGE;
 use super::{BatchOrigin, Operation, OperationOutcome, SessionHolder, SessionRef, WillForm};
 use crate::person::is_user;
@@ -26,7 +26,7 @@ use crate::types::{Claim, ClientId, NodeId};
 use table::Kept;
 pub(super) use table::Wills;
 
-/// Bytes of operations at which a batch of [`SessionStore::will_erasures`] ends.
+/// Bytes of operations at which a batch of [`ReplicatedState::will_erasures`] ends.
 const ERASURE_BYTES: usize = 32 << 10;
 
 /// What a node does with the wills of its sessions in memory. Nothing that is replicated depends on it.
@@ -89,7 +89,7 @@ pub enum WillOperation<'a> {
     CallOff(#[serde(borrow)] SessionRef<'a>),
 }
 
-impl SessionStore {
+impl ReplicatedState {
     /// What this node does with wills.
     #[must_use]
     pub fn will_keeping(&self) -> WillKeeping {

@@ -13,7 +13,7 @@ use broker_config::{RuleSpec, RuleStream};
 use broker_core::feed::{FeedError, FeedPlace};
 use broker_core::state::feeds::{FeedFill, FeedOperation};
 use broker_core::state::streams::{Page, Read};
-use broker_core::state::{Operation, OperationOutcome, SessionStore};
+use broker_core::state::{Operation, OperationOutcome, ReplicatedState};
 use broker_pipeline::RuleRecord;
 use broker_sql::Query;
 use tokio::time::sleep;
@@ -40,7 +40,7 @@ pub(super) struct Filler<'a> {
     spec: &'a RuleSpec,
     source: &'a RuleStream,
     feed: String,
-    sessions: Arc<SessionStore>,
+    state: Arc<ReplicatedState>,
     streams: Streams,
 }
 
@@ -55,14 +55,14 @@ impl<'a> Filler<'a> {
     /// `None` for a rule without a stream.
     pub(super) fn of(context: &'a Context, spec: &'a RuleSpec) -> Option<Self> {
         let (source, feed) = (spec.stream.as_ref()?, context.health.key.feed());
-        let (sessions, streams) = (context.site.meta.sessions(), context.site.feeds.streams());
-        Some(Self { context, spec, source, feed, sessions, streams })
+        let (state, streams) = (context.site.meta.state(), context.site.feeds.streams());
+        Some(Self { context, spec, source, feed, state, streams })
     }
 
     /// The feed's place. It is set anew if it comes from an earlier start.
     pub(super) async fn place(&self) -> Result<FeedPlace, String> {
         let RuleStream { name: stream, start } = self.source;
-        let stored = || self.sessions.feeds().place(&self.feed);
+        let stored = || self.state.feeds().place(&self.feed);
         let is_own = |place: &FeedPlace| place.stream == *stream && place.start == *start;
         let (from, meta) = (stored(), &self.context.site.meta);
         if !from.as_ref().is_some_and(is_own)
@@ -107,7 +107,7 @@ impl<'a> Filler<'a> {
         let from = self.place().await?;
         let next = next_of(self.streams.store(), &from);
         let (incarnation, first) = next.ok_or_else(|| format!("there is no stream {name:?}"))?;
-        if self.sessions.is_disk_low() {
+        if self.state.is_disk_low() {
             return Err(in_words(FeedError::DiskFull));
         }
         is_well();
@@ -146,7 +146,7 @@ impl<'a> Filler<'a> {
     async fn room(&self) -> Room {
         let (limits, mut pauses) = (self.spec.queue, ROOM_POLL);
         loop {
-            let lag = self.sessions.feeds().lag(&self.feed).unwrap_or_default();
+            let lag = self.state.feeds().lag(&self.feed).unwrap_or_default();
             let messages = limits.messages_max.saturating_sub(lag.messages);
             let bytes = limits.bytes_max.saturating_sub(lag.bytes).min(WINDOW_BYTES);
             if messages > 0 && bytes > 0 && lag.bytes < QUEUE_BYTES {

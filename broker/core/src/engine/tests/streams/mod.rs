@@ -18,7 +18,7 @@ use crate::engine::{Engine, EngineConfig};
 use crate::feed::FeedSpec;
 use crate::state::feeds::FeedOperation;
 use crate::state::streams::{StreamOperation, StreamSpec};
-use crate::state::{Operation, SessionsSnapshot};
+use crate::state::{Operation, ReplicatedSnapshot};
 use crate::stored::{FileRange, Sink, Source};
 use crate::types::{ConnectionId, QoS};
 
@@ -187,7 +187,7 @@ impl Rig {
         let count = bytes.len() as u64;
         let file = FileRange::new(Arc::new(bytes::Bytes::from(bytes)), 0, count);
         let read =
-            SessionsSnapshot::read(&mut file.reader(), &mut Source::default(), FEATURE_LEVEL_MAX);
+            ReplicatedSnapshot::read(&mut file.reader(), &mut Source::default(), FEATURE_LEVEL_MAX);
         self.store().install(read.unwrap());
         self.settle();
     }
