@@ -260,7 +260,7 @@ impl Question for Delete {
     async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Had, Refusal> {
         let id = self.0.clone();
         let found = on_each(context, move |it, now, _| it.delete_client(now, &id)).await?;
-        let durable = context.meta.state().contains(&self.0);
+        let durable = context.meta.state().sessions().contains(&self.0);
         Ok(Had { in_memory: found.contains(&true), durable })
     }
 }

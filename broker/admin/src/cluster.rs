@@ -66,7 +66,7 @@ async fn shards(State(context): State<AdminContext>) -> Answer<ShardsView> {
     let state = context.meta.state();
     // Many sessions take their time, which is not this thread's.
     let looked = spawn_blocking(move || {
-        let shards = (0..).zip(state.shard_totals());
+        let shards = (0..).zip(state.sessions().shard_totals());
         shards
             .map(|(shard, totals)| ShardView {
                 shard,

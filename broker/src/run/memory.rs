@@ -128,7 +128,7 @@ fn held(workers: &[WorkerHandle], kept: &HeldMemory) -> (u64, u64) {
     let (messages, bytes) = (messages + 10 * chunks, bytes + stream_bytes);
     let queued = kept.spill.memory_bytes(durable.messages + messages, durable.bytes + bytes);
     let replicated = kept.retained.totals().bytes + queued + durable.delayed_bytes;
-    (of_workers + replicated + kept.state.will_totals().1, pressed)
+    (of_workers + replicated + kept.state.wills().totals().1, pressed)
 }
 
 fn report(before: Pressure, pressure: Pressure, used: u64, budget: u64) {

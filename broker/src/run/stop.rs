@@ -23,7 +23,7 @@ pub(super) async fn stop(broker: Broker) {
     tasks.shutdown().await;
     let all = async {
         // Kept wills come back from the log, and need a worker to route them.
-        if cluster.meta.state().has_wills_of(cluster.meta.node_id()) {
+        if cluster.meta.state().wills().has_any_of(cluster.meta.node_id()) {
             workers.leave().await;
         }
         let _ = tokio::time::timeout(WILLS_TIMEOUT, cluster.meta.own_wills_ended()).await;

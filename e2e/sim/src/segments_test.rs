@@ -137,7 +137,11 @@ impl Node {
 
     fn queue(&self) -> Result<Vec<String>, MessageLost> {
         let mut waiting = Vec::new();
-        self.state.replicated().read(SESSION.client_id, 1, 0, usize::MAX, &mut waiting).unwrap();
+        self.state
+            .replicated()
+            .sessions()
+            .read(SESSION.client_id, 1, 0, usize::MAX, &mut waiting)
+            .unwrap();
         let text = |it: Arc<Message>| String::from_utf8_lossy(it.publish().unwrap().payload).into();
         waiting.into_iter().map(|one| one.message.unwrap().load().map(text)).collect()
     }

@@ -176,7 +176,7 @@ impl Metrics {
     }
 
     fn kept_wills(&self, page: &mut Page) -> Written {
-        let (wills, bytes) = self.parts.meta.state().will_totals();
+        let (wills, bytes) = self.parts.meta.state().wills().totals();
         page.family(
             Kind::Gauge,
             "kept_wills",

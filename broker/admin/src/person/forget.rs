@@ -75,7 +75,7 @@ async fn erase(
         PersonStep::Pending => {
             let (store, person) = (context.meta.state(), Arc::clone(request));
             let find =
-                move || [store.will_erasures(&person), store.delayed_erasures(&person)].concat();
+                move || [store.wills().erasures(&person), store.delayed_erasures(&person)].concat();
             for erasures in spawn_blocking(find).await? {
                 commit(context, erasures).await?;
             }

@@ -60,7 +60,7 @@ pub(super) fn start<E: Environment>(parts: HubParts<E>) -> Hub<E> {
         counters: Arc::clone(&counters),
     });
     if parts.has_cluster {
-        parts.meta.state().set_will_keeping(WillKeeping::Replicated);
+        parts.meta.state().wills().set_keeping(WillKeeping::Replicated);
         lock(&core).meta = Some(parts.meta.clone());
         spawn::<E>(parts.meta.clone().publish_orphans());
     }
@@ -268,7 +268,7 @@ impl<E: Environment> HubTask<E> {
         if verdict.is_alone != self.is_alone && self.has_cluster {
             let keeping =
                 if verdict.is_alone { WillKeeping::CutOff } else { WillKeeping::Replicated };
-            self.meta.state().set_will_keeping(keeping);
+            self.meta.state().wills().set_keeping(keeping);
 
             match verdict.is_alone {
                 true => tracing::warn!(

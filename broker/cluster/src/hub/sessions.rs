@@ -111,7 +111,7 @@ impl Currency {
         meta: &MetaGroup<E>,
         clock: E::Clock,
     ) {
-        let may_have_orphans = || meta.state().will_keeping() != WillKeeping::StandAlone;
+        let may_have_orphans = || meta.state().wills().keeping() != WillKeeping::StandAlone;
         if is_serving && !self.was_serving && (self.is_wanted || may_have_orphans()) {
             let (sender, reached) = watch::channel(!self.is_wanted);
             self.reached = reached;

@@ -165,7 +165,7 @@ fn room_needed<E: Environment>(machine: &StateMachine<E>, facts: &Facts) -> u64 
     let (replicated, growth) = (machine.state(), facts.growth);
     let totals = replicated.totals();
     let rest = totals.delayed_bytes
-        + replicated.will_totals().1
+        + replicated.wills().totals().1
         + totals.sessions * SESSION_BYTES
         + machine.retained().totals().bytes;
     let whole = rest + facts.queued_bytes + facts.queued_messages * RECORD_BYTES;

@@ -141,8 +141,8 @@ impl<E: Environment> MetaGroup<E> {
     /// Where the client of a will is connected, as far as the state knows.
     fn node_of_client(&self, will: &LiveMessage) -> Option<NodeId> {
         let (client_id, store) = (client_of(will)?, self.state());
-        let kept = store.will_holding(client_id).map(|(holder, _)| holder.node);
-        kept.or_else(|| store.holding(client_id).map(|(holder, _)| holder.node))
+        let kept = store.wills().holding(client_id).map(|(holder, _)| holder.node);
+        kept.or_else(|| store.sessions().holding(client_id).map(|(holder, _)| holder.node))
     }
 
     /// If the state keeps a will of this node's for a client that is taken over under `claim`: a future
@@ -153,12 +153,12 @@ impl<E: Environment> MetaGroup<E> {
         claim: Claim,
     ) -> Option<impl Future<Output = ()> + Send + use<E>> {
         let store = self.state();
-        let kept = store.will_holding(client_id.as_str());
+        let kept = store.wills().holding(client_id.as_str());
         kept.filter(|(holder, older)| holder.node == self.node_id() && *older < claim)?;
         let (meta, client_id) = (self.clone(), client_id.clone());
         Some(Box::pin(async move {
             let ended = async {
-                let has_ended = || store.will_holding(client_id.as_str()) != kept;
+                let has_ended = || store.wills().holding(client_id.as_str()) != kept;
                 meta.machine.applied().until(has_ended).await;
                 meta.wills_passed().await;
             };
@@ -169,7 +169,7 @@ impl<E: Environment> MetaGroup<E> {
     /// For a broker that sends its clients away: waits until their wills have reached the others, or no
     /// leader is heard.
     pub async fn own_wills_ended(&self) {
-        while self.state().has_wills_of(self.node_id()) && self.status().hears_leader {
+        while self.state().wills().has_any_of(self.node_id()) && self.status().hears_leader {
             E::Runtime::sleep(STOP_PAUSE).await;
         }
         if lock(&self.session_events().transit.routers).contains_key(&self.node_id()) {
@@ -183,7 +183,7 @@ impl<E: Environment> MetaGroup<E> {
         let mut operation = Vec::new();
         let _ = Operation::Will(WillOperation::PublishOrphans).encode(&mut operation);
         while self.raft.metrics().borrow_watched().running_state.is_ok() {
-            if self.state().has_orphaned_wills()
+            if self.state().wills().has_orphans()
                 && self.raft.is_leader()
                 && let next = self.propose_sessions(self.now(), operation.clone().into())
                 && let ((), Ok(slice)) = join(self.wills_passed(), next).await

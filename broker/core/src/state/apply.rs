@@ -8,9 +8,10 @@ use super::control::{Control, Proposer};
 use super::operation::{GroupForm, Operation, Pick, SessionRef};
 use super::publish::Receivers;
 use super::sessions::index::Place;
+use super::sessions::is_membership;
 use super::sessions::leave::Farewell;
 use super::sessions::record::SessionRecord;
-use super::store::{ReplicatedState, is_membership};
+use super::store::ReplicatedState;
 use super::work::MESSAGE;
 use super::{ALL_SHARDS, shard_of};
 use crate::session::SubscriptionState;
@@ -222,7 +223,7 @@ impl<'a> Applying<'a> {
 
     /// Whether the session is still this connection's.
     pub(super) fn is_current(&self, session: SessionRef<'_>) -> bool {
-        let shard = self.store.shard(session.client_id);
+        let shard = self.store.sessions.shard(session.client_id);
         shard.get(session.client_id).is_some_and(|record| is_held(record, session))
     }
 
@@ -232,7 +233,7 @@ impl<'a> Applying<'a> {
         session: SessionRef<'_>,
         change: impl FnOnce(&mut SessionRecord),
     ) -> OperationOutcome {
-        let mut shard = self.store.shard(session.client_id);
+        let mut shard = self.store.sessions.shard(session.client_id);
         let record = shard.get_mut(session.client_id).filter(|record| is_held(record, session));
         let Some(record) = record else { return OperationOutcome::Stale };
         self.change_queue(record, change);
@@ -267,7 +268,7 @@ impl<'a> Applying<'a> {
         let number = shard_of(session.client_id);
         let mut has_changed = false;
         for subscription in subscriptions {
-            let mut shard = self.store.shard_at(number);
+            let mut shard = self.store.sessions.shard_at(number);
             let Some(slot) = shard.slot_of(session.client_id) else { continue };
             let Some(record) = shard.table.at_mut(slot) else { continue };
             // A group keeps its turn when its only member subscribes again.
@@ -280,14 +281,14 @@ impl<'a> Applying<'a> {
                     (record.subscriptions.len() - 1, None)
                 }
             };
-            let (mut index, place) = (self.store.write_index(), Place::new(number, slot));
+            let (mut index, place) = (self.store.sessions.write_index(), Place::new(number, slot));
             if let Some(earlier) = earlier.filter(|_| !stays_member) {
                 has_changed |= index.remove(&shard.table, place, &earlier);
             }
             has_changed |= index.add(&mut shard.table, place, at);
         }
         if has_changed {
-            self.store.index_changed();
+            self.store.sessions.index_changed();
         }
         OperationOutcome::Done
     }

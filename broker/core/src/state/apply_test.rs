@@ -76,8 +76,12 @@ fn what_an_earlier_connection_proposes_changes_nothing() {
     let publisher = Some(PublisherForm { session: stale, packet_id: None });
     assert_eq!(machine.publish_from(publisher, &late), OperationOutcome::Stale);
     assert_eq!(state(&machine), ["x"]);
-    assert_eq!(machine.store.view("a", first), None);
-    assert_eq!(machine.store.view("a", second).unwrap().sent_to, 1, "it may have been sent");
+    assert_eq!(machine.store.sessions().view("a", first), None);
+    assert_eq!(
+        machine.store.sessions().view("a", second).unwrap().sent_to,
+        1,
+        "it may have been sent"
+    );
 }
 
 #[test]
@@ -92,7 +96,7 @@ fn a_qos_2_message_that_comes_again_before_its_release_is_kept_once() {
     assert_eq!(machine.publish_from(publisher, &message), DONE);
     assert_eq!(machine.payloads("a"), ["x"]);
     let (p, _) = machine.attach_with("p", false, None);
-    assert_eq!(machine.store.view("p", p).unwrap().inbound_qos2, [packet_id.unwrap()]);
+    assert_eq!(machine.store.sessions().view("p", p).unwrap().inbound_qos2, [packet_id.unwrap()]);
     let publisher = Some(PublisherForm { session: session("p", p), packet_id });
     assert_eq!(machine.publish_from(publisher, &message), DONE);
     assert_eq!(machine.payloads("a"), ["x"]);
@@ -178,7 +182,7 @@ fn sessions_end_when_they_expire_and_wills_leave_after_their_delay() {
     machine.one(detach(session("a", a), 0));
     machine.now = machine.now.plus_seconds(3600);
     machine.one(expire());
-    assert!(!machine.store.contains("a"));
+    assert!(!machine.store.sessions().contains("a"));
     assert_eq!(machine.store.next_due(), None, "the watcher is connected");
     // A will without delay, and a client that says goodbye.
     let (b, _) = machine.attach_with("b", false, Some(will(0)));
@@ -188,7 +192,7 @@ fn sessions_end_when_they_expire_and_wills_leave_after_their_delay() {
     let goodbye =
         Operation::Detach { session, sent_to: 0, is_will_dropped: true, expiry_seconds: Some(0) };
     assert!(machine.run(&[goodbye]).live.is_empty());
-    assert!(!machine.store.contains("b"), "it asked for no session");
+    assert!(!machine.store.sessions().contains("b"), "it asked for no session");
 }
 
 #[test]
@@ -262,7 +266,7 @@ fn bytes_that_are_no_operation_end_the_batch_and_change_nothing_else() {
     bytes.extend_from_slice(&[200, 1, 2]);
     batch.operations = bytes.into();
     assert_eq!(machine.apply(&batch).outcomes, [DONE, OperationOutcome::Malformed]);
-    assert!(!machine.store.contains("a"));
+    assert!(!machine.store.sessions().contains("a"));
 }
 
 #[test]
@@ -428,7 +432,7 @@ fn a_change_of_one_user_looks_at_the_sessions_of_no_other() {
     let ann = broker_policy::Impact::Users(["ann".to_owned()].into());
     machine.store.end_sessions_of(&ann, |_, _| true);
     assert_eq!(
-        ["a", "b", "c", "d"].map(|id| machine.store.contains(id)),
+        ["a", "b", "c", "d"].map(|id| machine.store.sessions().contains(id)),
         [false, false, true, true]
     );
 }

@@ -24,12 +24,12 @@ impl Applying<'_> {
         let mut left = sessions_max - self.publish_delayed(sessions_max, end);
         for number in 0..SHARDS {
             while left > 0 && self.control.work.total < end {
-                let due = self.store.shard_at(number).due(self.now);
+                let due = self.store.sessions.shard_at(number).due(self.now);
                 let Some(key) = due else { break };
                 left -= 1;
                 self.end_if_doomed(key.as_str());
                 let (now, mut will, mut is_over) = (self.now, None, false);
-                self.store.shard_at(number).change(key.as_str(), |record| {
+                self.store.sessions.shard_at(number).change(key.as_str(), |record| {
                     if record.will_at <= now {
                         record.will_at = Millis::NEVER;
                         will = take_will(record);

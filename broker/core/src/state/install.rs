@@ -74,14 +74,14 @@ impl ReplicatedState {
         self.publish_totals(&control);
         std::mem::swap(&mut *current, &mut control);
         for (number, shard) in shards.iter_mut().enumerate() {
-            std::mem::swap(&mut *self.shard_at(number), shard);
+            std::mem::swap(&mut *self.sessions.shard_at(number), shard);
         }
-        std::mem::swap(&mut *self.write_index(), &mut index);
-        std::mem::swap(&mut *self.wills(), &mut wills);
-        self.index_changed();
+        std::mem::swap(&mut *self.sessions.write_index(), &mut index);
+        std::mem::swap(&mut *self.wills.lock(), &mut wills);
+        self.sessions.index_changed();
         drop(current);
         control.judge.take().into_iter().chain(control.keeper.take()).for_each(Waker::wake);
-        let reading = std::mem::replace(&mut *self.reading(), reading);
+        let reading = std::mem::replace(&mut *self.consumers.lock(), reading);
         let streams = self.streams().replace(streams, self.feeds());
         Box::new((control, shards, index, wills, streams, reading, self.feeds().replace(feeds)))
     }

@@ -170,7 +170,7 @@ impl Applying<'_> {
         }
         let mut route = DurableRoute::default();
         if message.qos() != QoS::AtMostOnce {
-            self.store.route(topic, &mut route);
+            self.store.sessions().route(topic, &mut route);
         }
         let served: Vec<_> = route.groups.iter().map(|group| Arc::clone(&group.key)).collect();
         let groups =

@@ -62,10 +62,11 @@ pub use sessions::index::{DurableGroup, DurableRoute};
 pub(crate) use sessions::inspect::StoredQueue;
 pub use sessions::record::Outbound;
 pub use sessions::totals::ShardTotals;
+pub use sessions::{SessionStore, SessionView};
 pub use snapshot::{PlainSession, ReplicatedSnapshot};
-pub use store::{ReplicatedState, SessionView};
+pub use store::ReplicatedState;
 pub use undelivered::{Loss, UNDELIVERED_TOPIC, Undelivered};
-pub use wills::{KeepForm, WillKeeping, WillOperation};
+pub use wills::{KeepForm, WillKeeping, WillOperation, WillStore};
 pub use work::{Aftermath, Garbage};
 
 use crate::types::ClientId;

@@ -38,7 +38,7 @@ impl ReplicatedState {
     pub fn sessions_of(&self, person: &PersonRequest) -> Vec<(SessionKey, Arc<str>)> {
         let Some(user) = UserHash::of(Some(&person.username)) else { return Vec::new() };
         let mut found: [Vec<_>; SHARDS] = Default::default();
-        self.in_turns(0..SHARDS, 0, |number, shard, first| {
+        self.sessions.in_turns(0..SHARDS, 0, |number, shard, first| {
             let mut slots = shard.by_user.slots_from(user, first);
             let records = slots.by_ref().take(STEP_WORK).filter_map(|slot| shard.table.at(slot));
             let own = records.filter(|record| is_user(person, record.username.as_deref()));
@@ -54,11 +54,13 @@ impl ReplicatedState {
     #[must_use]
     pub fn pending_of(&self, person: &PersonRequest) -> Found {
         let wills = self.sessions_of(person).into_iter().filter_map(|(key, _)| {
-            let will = self.shard(key.as_str()).get(key.as_str())?.will.clone()?;
+            let will = self.sessions.shard(key.as_str()).get(key.as_str())?.will.clone()?;
             Some((MessagePlace::Will, will.message))
         });
         let mut found: Found = wills.collect();
-        found.extend(self.wills_of(person).into_iter().map(|(.., it)| (MessagePlace::Will, it)));
+        found.extend(
+            self.wills().of_user(person).into_iter().map(|(.., it)| (MessagePlace::Will, it)),
+        );
         let delayed = self.control().delayed.clone();
         for (_, _, held) in delayed.iter().filter(|(.., held)| held.is_of(person)) {
             found.push((MessagePlace::Delayed, Arc::clone(&held.message)));
@@ -86,7 +88,7 @@ impl ReplicatedState {
         let (mut search, streams, mut chunk) = (QueueSearch::default(), self.streams(), None);
         let (mut key, mut seq, mut work, mut bytes) = (client_id.to_owned(), seq, 0, 0);
         while work < STEP_WORK && bytes < STEP_BYTES {
-            let (shard, mut waiting) = (self.shard_at(number), Vec::new());
+            let (shard, mut waiting) = (self.sessions.shard_at(number), Vec::new());
             let (mut is_own, mut attachment) = (false, 0);
             if let Some(record) = shard.get(&key) {
                 (is_own, attachment) =
@@ -141,19 +143,22 @@ impl Applying<'_> {
             return OperationOutcome::Stale;
         }
         for (key, _) in self.store.sessions_of(&person) {
-            self.store.shard(key.as_str()).change(key.as_str(), |record| record.will = None);
+            self.store
+                .sessions
+                .shard(key.as_str())
+                .change(key.as_str(), |record| record.will = None);
             self.end_session(key.as_str());
         }
         self.forget_delayed(&person);
         self.forget_broadcasts(|topic| has_topic(&person, topic));
         // A remnant may hold the user's messages. Its identifier comes first in its shard.
         let has_remnant =
-            |at| self.store.shard_at(at).iter().next().is_some_and(|it| it.is_remnant());
+            |at| self.store.sessions.shard_at(at).iter().next().is_some_and(|it| it.is_remnant());
         if (0..SHARDS).any(has_remnant) { OperationOutcome::Stale } else { OperationOutcome::Done }
     }
 
     pub(super) fn withdraw(&mut self, session: SessionRef<'_>, seqs: &[u64]) -> OperationOutcome {
-        let mut shard = self.store.shard(session.client_id);
+        let mut shard = self.store.sessions.shard(session.client_id);
         // A new session with the same identifier has other messages under these numbers.
         let record =
             shard.get_mut(session.client_id).filter(|r| r.attachment == session.attachment);
@@ -252,7 +257,7 @@ mod tests {
         }
         assert_eq!(machine.store.pending_of(&ann()).len(), 2);
         machine.one(Operation::Forget { username: "ann", topics: vec!["ann/#"] });
-        assert_eq!(["ann", "bob"].map(|id| machine.store.contains(id)), [false, true]);
+        assert_eq!(["ann", "bob"].map(|id| machine.store.sessions().contains(id)), [false, true]);
         assert!(machine.store.pending_of(&ann()).is_empty());
         assert_eq!(machine.store.totals().delayed_messages, 1);
     }

@@ -220,7 +220,7 @@ fn compare(model: &Model, machine: &Machine) {
     let (mut messages, mut sessions) = (0, 0);
     for (client, name) in CLIENTS.iter().enumerate() {
         let naive = model.sessions.get(&client);
-        assert_eq!(machine.store.contains(name), naive.is_some());
+        assert_eq!(machine.store.sessions().contains(name), naive.is_some());
         let Some(naive) = naive else { continue };
         sessions += 1;
         messages += naive.queue.len() as u64;
@@ -231,7 +231,7 @@ fn compare(model: &Model, machine: &Machine) {
             .collect();
         assert_eq!(machine.payloads(name), expected, "{name}");
         let Some(attachment) = naive.attachment else { continue };
-        let view = machine.store.view(name, attachment).unwrap();
+        let view = machine.store.sessions().view(name, attachment).unwrap();
         let inbound: BTreeSet<u16> = view.inbound_qos2.iter().map(|id| id.get()).collect();
         assert_eq!(inbound, naive.inbound);
         let filters: BTreeSet<&str> = view.subscriptions.iter().map(|s| &*s.filter).collect();

@@ -89,7 +89,7 @@ impl Applying<'_> {
         let Receivers { shards, groups, served } = receivers;
         let groups = match served {
             Some(served) => {
-                self.store.route(topic, &mut route);
+                self.store.sessions().route(topic, &mut route);
                 with_others(groups, served, &route)
             }
             None => groups,
@@ -109,7 +109,7 @@ impl Applying<'_> {
         publisher: Option<&PublisherForm<'_>>,
     ) -> Option<OperationOutcome> {
         let PublisherForm { session, packet_id } = publisher?;
-        let shard = self.store.shard(session.client_id);
+        let shard = self.store.sessions.shard(session.client_id);
         let record = shard.get(session.client_id);
         let record = record.filter(|record| record.attachment == session.attachment);
         let Some(record) = record.filter(|record| record.holder.is_some()) else {
@@ -176,7 +176,8 @@ impl Applying<'_> {
     ) -> KeepCount {
         let (mut matched, count_max) =
             (std::mem::take(&mut self.control.matched), self.receivers_max());
-        let count = self.store.read_index().matching(incoming.topic, count_max, &mut matched);
+        let count =
+            self.store.sessions.read_index().matching(incoming.topic, count_max, &mut matched);
         let mut kept = KeepCount::default();
         if count > count_max {
             kept = self.broadcast(incoming, body, count);
@@ -185,7 +186,7 @@ impl Applying<'_> {
             for holdings in matched.chunk_by(|a, b| a.place.shard() == b.place.shard()) {
                 let number = holdings[0].place.shard();
                 if shards & 1 << number != 0 {
-                    kept.add(self.store.shard_at(number).publish(
+                    kept.add(self.store.sessions.shard_at(number).publish(
                         incoming,
                         holdings,
                         &mut self.applied,
@@ -250,7 +251,7 @@ impl Applying<'_> {
         left: Option<&SessionKey>,
         kept: &mut KeepCount,
     ) -> bool {
-        let (index, mut last, mut is_taken) = (self.store.read_index(), None, false);
+        let (index, mut last, mut is_taken) = (self.store.sessions.read_index(), None, false);
         let Some((key, group)) = index.groups.get_key_value(form.key) else { return false };
         for (asked, (session, member)) in (1..).zip(group.candidates(form.pick, are_connected)) {
             if left == Some(session) {
@@ -259,7 +260,7 @@ impl Applying<'_> {
             let Some(entry) = shared_entry(incoming, key, *member) else { continue };
             self.catch_up(session.as_str());
             let applied = &mut self.applied;
-            let mut shard = self.store.shard(session.as_str());
+            let mut shard = self.store.sessions.shard(session.as_str());
             let one = shard.give(session.as_str(), entry, incoming, applied);
             drop(shard);
             self.count_kept(one, incoming.message.bytes() as u64);
@@ -275,7 +276,7 @@ impl Applying<'_> {
         }
         drop(index);
         if last.is_some()
-            && let Some(group) = self.store.write_index().groups.get_mut(form.key)
+            && let Some(group) = self.store.sessions.write_index().groups.get_mut(form.key)
         {
             group.last = last;
         }
@@ -319,7 +320,7 @@ impl Applying<'_> {
         let ids = subscription_id.map(|id| [id].into());
         let entry = Entry::new(&message, qos, retain).by(ids, None);
         let applied = &mut self.applied;
-        let mut shard = self.store.shard(session.client_id);
+        let mut shard = self.store.sessions.shard(session.client_id);
         let kept = shard.give(session.client_id, entry, &incoming, applied);
         drop(shard);
         self.count_kept(kept, bytes);
@@ -422,7 +423,7 @@ impl Applying<'_> {
         let mut served = Vec::new();
         if publish.qos != QoS::AtMostOnce {
             let mut route = DurableRoute::default();
-            self.store.route(publish.topic, &mut route);
+            self.store.sessions().route(publish.topic, &mut route);
             // Where nobody here is connected, a member outside the state may be.
             let groups = route.groups.iter().filter(|group| group.connected() > 0);
             served = groups.map(|group| Arc::clone(&group.key)).collect();

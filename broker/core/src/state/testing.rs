@@ -157,7 +157,7 @@ impl Machine {
         message: &Message,
     ) -> OperationOutcome {
         let mut route = DurableRoute::default();
-        self.store.route(message.topic(), &mut route);
+        self.store.sessions().route(message.topic(), &mut route);
         let groups = route.groups.iter().map(|group| &*group.key).collect();
         self.one(Operation::Publish {
             publisher,
@@ -170,7 +170,7 @@ impl Machine {
 
     /// What waits for a client, in order: numbers and payloads; `-` where PUBREL is to be sent.
     pub(super) fn waiting(&self, client_id: &str) -> Vec<(u64, String)> {
-        let shard = self.store.shard(client_id);
+        let shard = self.store.sessions.shard(client_id);
         let Some(record) = shard.get(client_id) else { return Vec::new() };
         let mut found = Vec::new();
         let _ = record.read(0..u64::MAX, usize::MAX, &mut found);

@@ -44,7 +44,7 @@ pub(crate) async fn start(cluster: &Cluster, mut random: Random, numbers: &Numbe
 
 /// Waits until the state holds no will; what is left when the time is up.
 pub(crate) async fn rest(cluster: &Cluster) -> Option<String> {
-    let has_wills = |node: &Arc<Node>| node.meta.state().will_totals() != (0, 0);
+    let has_wills = |node: &Arc<Node>| node.meta.state().wills().totals() != (0, 0);
     let left = || cluster.nodes().iter().any(has_wills).then(|| "a will is still kept".to_owned());
     let left = within(PATIENCE, left).await;
     // The last ones are on their way to the subscriber.

@@ -43,7 +43,7 @@ impl<E: Environment> Core<E> {
 
     fn set_unreachable(&self, node: NodeId, is_unreachable: bool) {
         if let Some(meta) = &self.meta {
-            meta.state().set_unreachable(node, is_unreachable);
+            meta.state().sessions().set_unreachable(node, is_unreachable);
         }
     }
 

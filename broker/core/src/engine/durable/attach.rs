@@ -94,7 +94,8 @@ impl Engine {
         };
         let client_id = &arrival.client_id;
         let durable = self.durable.get();
-        let view = durable.and_then(|durable| durable.store.view(client_id.as_str(), attachment));
+        let view = durable
+            .and_then(|durable| durable.store.sessions().view(client_id.as_str(), attachment));
         // Without it, a newer connection has the session already.
         let refusal = view.is_none().then_some(ReasonCode::ServerBusy);
         match (self.admit(now, &arrival, refusal), view) {
@@ -232,7 +233,8 @@ impl Proposals<'_> {
     pub(in crate::engine) fn is_durable(&self, pending: &PendingConnect) -> bool {
         self.durable.get().is_some_and(|durable| {
             pending.session_expiry_seconds.min(self.config.sessions.expiry_max_seconds) > 0
-                || !pending.clean_start && durable.store.contains(pending.client_id.as_str())
+                || !pending.clean_start
+                    && durable.store.sessions().contains(pending.client_id.as_str())
         })
     }
 
@@ -275,7 +277,7 @@ impl DurablePart {
     /// Whether the client has a durable session.
     pub(in crate::engine) fn has_durable_session(&self, client_id: &ClientId) -> bool {
         let durable = self.get();
-        durable.is_some_and(|durable| durable.store.contains(client_id.as_str()))
+        durable.is_some_and(|durable| durable.store.sessions().contains(client_id.as_str()))
     }
 
     pub(in crate::engine) fn offline_sessions(&self) -> u32 {

@@ -198,7 +198,7 @@ impl Proposals<'_> {
         }
         lost.begun.remove(&client_id);
         let here = (self.config.node, durable.worker);
-        let held = durable.store.holding(client_id.as_str());
+        let held = durable.store.sessions().holding(client_id.as_str());
         let held = held.filter(|(by, _)| (by.node, by.worker) == here);
         let Some((_, attachment)) = held else { return };
         let slot = self.sessions.slot_of(client_id.as_str());

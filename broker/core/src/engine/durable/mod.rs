@@ -245,10 +245,10 @@ impl DurablePart {
         if qos == QoS::AtMostOnce {
             return;
         }
-        let version = durable.store.version();
+        let version = durable.store.sessions().version();
         if route.durable_version != Some(version) {
             route.durable_version = Some(version);
-            durable.store.route(&route.topic, &mut route.durable);
+            durable.store.sessions().route(&route.topic, &mut route.durable);
         }
     }
 }

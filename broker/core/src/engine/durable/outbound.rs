@@ -56,7 +56,7 @@ impl Engine {
             let Some(view) = session.durable.as_mut().filter(|_| room > 0) else { return };
             let mut buffer = std::mem::take(&mut durable.buffer);
             let (from, id) = (view.next_seq, session.client_id.as_str());
-            let next = durable.store.read(id, view.attachment, from, room, &mut buffer);
+            let next = durable.store.sessions().read(id, view.attachment, from, room, &mut buffer);
             let Some(next) = next else {
                 durable.buffer = buffer;
                 return self.close_stale(now, connection);

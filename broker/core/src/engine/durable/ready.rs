@@ -52,7 +52,7 @@ impl Engine {
             return self.check_will(now, slot);
         };
         view.has_more = true;
-        let is_held = durable.store.is_held(session.client_id.as_str(), view.attachment);
+        let is_held = durable.store.sessions().is_held(session.client_id.as_str(), view.attachment);
         match session.connection {
             Some(connection) if !is_held => self.close_stale(now, connection),
             _ => self.pump(now, slot),

@@ -78,7 +78,7 @@ impl Engine {
             return false;
         };
         let (store, worker, keeping) =
-            (&durable.store, durable.worker, durable.store.will_keeping());
+            (&durable.store, durable.worker, durable.store.wills().keeping());
         if keeping == WillKeeping::StandAlone || !store.has_feature(Feature::KeptWills) {
             return false;
         }
@@ -88,7 +88,8 @@ impl Engine {
             self.counters.limits.wills += u64::from(will.is_some());
             // A claim that was granted without the leader is below all others.
             let is_earlier = |kept: &Claim| keeping == WillKeeping::CutOff || *kept < claim;
-            if let Some(claim) = store.will_holding(client_id).map(|it| it.1).filter(is_earlier) {
+            if let Some(claim) = store.wills().holding(client_id).map(|it| it.1).filter(is_earlier)
+            {
                 self.durable.propose_will_end(WillEnd { claim, ..WillEnd::dropped(session) });
             }
             return false;
@@ -108,7 +109,7 @@ impl Engine {
                     will,
                 })
             }
-            _ if store.will_holding(client_id).is_none() => return false,
+            _ if store.wills().holding(client_id).is_none() => return false,
             _ => WillOperation::End { client_id, claim, is_published: false },
         };
         self.durable.push_operation(
@@ -151,7 +152,7 @@ impl Engine {
         if session.will.as_ref().is_none_or(|will| will.keeper != Keeper::State) {
             return;
         }
-        let reason_code = match durable.store.will_holding(session.client_id.as_str()) {
+        let reason_code = match durable.store.wills().holding(session.client_id.as_str()) {
             Some((_, claim)) if claim == session.claim => return,
             Some(_) => ReasonCode::SessionTakenOver,
             None => ReasonCode::ServerBusy,
@@ -167,7 +168,8 @@ impl Engine {
         if durable.leaves_wills && end.due.is_some() {
             return;
         }
-        if let Some(due) = end.due.take_if(|_| durable.store.will_keeping() == WillKeeping::CutOff)
+        if let Some(due) =
+            end.due.take_if(|_| durable.store.wills().keeping() == WillKeeping::CutOff)
         {
             let (publisher, username) = (Publisher::gone(&end.client_id), due.username.as_deref());
             self.publish_will(
@@ -188,7 +190,7 @@ impl Engine {
                 .push(Effect::Release { client_id: end.client_id.clone(), claim: end.claim });
         }
         let Some(durable) = self.durable.get_mut().filter(|_| is_lost(verdict)) else { return };
-        let kept = durable.store.will_holding(end.client_id.as_str());
+        let kept = durable.store.wills().holding(end.client_id.as_str());
         if durable.lost.wills.len() < UNCLEAR_ENDS_MAX || kept.is_some_and(|it| it.1 == end.claim) {
             durable.lost.wills.insert(end.claim, end);
             durable.lost.again(now);
@@ -215,7 +217,9 @@ impl DurablePart {
     /// publish the will.
     pub(super) fn call_off_stranded_will(&mut self, client_id: &str, claim: Claim) {
         let store = self.session_store().filter(|store| store.has_feature(Feature::KeptWills));
-        if let Some(attachment) = store.and_then(|store| store.stranded_will(client_id, claim)) {
+        if let Some(attachment) =
+            store.and_then(|store| store.sessions().stranded_will(client_id, claim))
+        {
             let operation = WillOperation::CallOff(SessionRef { client_id, attachment });
             self.push_operation(&Operation::Will(operation), Wait::Nothing, Reach::Later);
         }

@@ -122,7 +122,7 @@ impl Engine {
         reader.is_filling = false;
         reader.member.iter_mut().filter(|_| !is_done).for_each(|member| member.queue_again());
         let (store, state) = (self.durable.store()?, &mut reader.state);
-        let stored = store.position_of(session.client_id.as_str(), state.tag.text())?;
+        let stored = store.consumers().position_of(session.client_id.as_str(), state.tag.text())?;
         if stored.offset > state.position.offset {
             (state.position, reader.saved) = (stored, (stored.offset, now));
         }

@@ -35,7 +35,7 @@ impl Engine {
         if let Some(session) = self.sessions.get(slot).filter(|session| session.durable.is_some())
             && let Some(store) = self.durable.store()
         {
-            states = store.readers_of(session.client_id.as_str());
+            states = store.consumers().readers_of(session.client_id.as_str());
         }
         states.into_iter().for_each(|state| self.add_reader(slot, Reader::new(state, true)));
     }

@@ -276,7 +276,7 @@ fn another_node_goes_on_with_the_same_identifiers_and_dup() {
     a.send(subscriber, &Packet::PubAck(ack(4)));
     a.send(subscriber, &Packet::PubRec(ack(3)));
     assert!(a.is_closed(subscriber));
-    assert!(b.store().contains("s"));
+    assert!(b.store().sessions().contains("s"));
 }
 
 #[test]

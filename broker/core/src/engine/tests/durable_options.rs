@@ -47,10 +47,10 @@ fn a_session_expires_when_the_broker_says_though_its_client_asked_for_longer() {
     assert_eq!(rig.store().next_due(), Some(rig.now.plus_seconds(60)));
     rig.now = rig.now.plus(59_999);
     rig.expire();
-    assert!(rig.store().contains("s"));
+    assert!(rig.store().sessions().contains("s"));
     rig.now = rig.now.plus(1);
     rig.expire();
-    assert!(!rig.store().contains("s"));
+    assert!(!rig.store().sessions().contains("s"));
     // Also when its broker is gone without a word.
     rig.connect_returning("s");
     let gone = Operation::NodeGone { node: NodeId(1), start: 1 };

@@ -52,7 +52,7 @@ fn a_client_that_leaves_before_its_session_is_attached_leaves_it_detached() {
     rig.lose(id);
     rig.answers.sessions = true;
     rig.commit_held();
-    assert!(rig.store().contains("s"));
+    assert!(rig.store().sessions().contains("s"));
     assert!(rig.store().processes().is_empty(), "nobody has it");
     assert!(rig.effects.iter().any(|effect| matches!(effect, Effect::Release { .. })));
 }
@@ -65,7 +65,7 @@ fn a_new_session_that_nobody_was_told_of_is_not_found_by_who_comes_next() {
     rig.lose(id);
     rig.answers.sessions = true;
     rig.commit_held();
-    assert!(!rig.store().contains("s"));
+    assert!(!rig.store().sessions().contains("s"));
     let second = rig.connect_returning("s");
     assert_eq!(rig.received(second), ["CONNACK 0x00"]);
 }
@@ -158,7 +158,7 @@ fn a_client_that_comes_again_before_its_end_is_known_has_said_goodbye_all_the_sa
         rig.wait(2 * SECOND);
         assert!(rig.received(watcher).is_empty(), "the will was dropped");
         assert!(!rig.is_closed(again));
-        assert_eq!(rig.store().contains("s"), !clean_start);
+        assert_eq!(rig.store().sessions().contains("s"), !clean_start);
     }
 }
 
@@ -257,7 +257,7 @@ fn a_clean_start_discards_the_durable_session() {
         let keeps = connect.properties.session_expiry_seconds.is_some();
         rig.send(second, &Packet::Connect(connect));
         assert_eq!(rig.received(second), ["CONNACK 0x00"]);
-        assert_eq!(rig.store().contains("s"), keeps);
+        assert_eq!(rig.store().sessions().contains("s"), keeps);
         rig.send(second, &unsubscribe(1, "t"));
         assert_eq!(rig.received(second), ["UNSUBACK #1 0x11"]);
         rig.lose(second);
@@ -276,7 +276,7 @@ fn a_clean_session_begins_when_the_durable_one_of_its_client_is_no_more() {
     rig.answers.sessions = true;
     rig.commit_held();
     assert_eq!(rig.received(second), ["CONNACK 0x00"]);
-    assert!(!rig.store().contains("s"));
+    assert!(!rig.store().sessions().contains("s"));
 }
 
 #[test]
@@ -316,7 +316,7 @@ fn a_session_ends_with_a_disconnect_that_says_so() {
     let disconnect =
         Disconnect { session_expiry_seconds: Some(0), ..Disconnect::new(ReasonCode::Success) };
     rig.send(id, &Packet::Disconnect(disconnect));
-    assert!(!rig.store().contains("s"));
+    assert!(!rig.store().sessions().contains("s"));
 }
 
 fn to_each_client() -> EngineConfig {

@@ -14,7 +14,7 @@ fn device() -> Connect<'static> {
 }
 
 fn watched(mut rig: Rig) -> (Rig, ConnectionId) {
-    rig.store().set_will_keeping(WillKeeping::Replicated);
+    rig.store().wills().set_keeping(WillKeeping::Replicated);
     let watcher = rig.client("watcher");
     rig.subscribe(watcher, "will/#", AtMostOnce);
     (rig, watcher)
@@ -64,7 +64,7 @@ fn a_goodbye_is_proposed_until_the_state_has_it() {
     rig.answer_held(&SessionsOutcome::Unavailable);
     rig.wait(1000);
     rig.commit_held();
-    assert_eq!((rig.store().will_totals(), rig.received(watcher).len()), ((0, 0), 0));
+    assert_eq!((rig.store().wills().totals(), rig.received(watcher).len()), ((0, 0), 0));
 }
 
 #[test]
@@ -92,7 +92,7 @@ fn connack_waits_for_the_will_and_a_refused_client_leaves_none() {
     rig.commit_held_unheard();
     assert!(rig.is_closed(a));
     rig.commit_held();
-    assert_eq!((rig.store().will_totals(), rig.received(watcher).len()), ((0, 0), 0));
+    assert_eq!((rig.store().wills().totals(), rig.received(watcher).len()), ((0, 0), 0));
 }
 
 #[test]
@@ -106,9 +106,9 @@ fn a_client_without_a_will_proposes_nothing() {
 #[test]
 fn a_will_stays_with_its_broker_where_the_log_is_not_to_be_used() {
     let cases: [fn(&Rig); 4] = [
-        |rig| rig.store().set_will_keeping(WillKeeping::StandAlone),
+        |rig| rig.store().wills().set_keeping(WillKeeping::StandAlone),
         |rig| rig.store().set_feature_level(6),
-        |rig| rig.store().set_will_keeping(WillKeeping::CutOff),
+        |rig| rig.store().wills().set_keeping(WillKeeping::CutOff),
         |rig| rig.store().set_disk_low(true),
     ];
     for (prepare, counted) in cases.into_iter().zip([0, 0, 1, 1]) {
@@ -130,7 +130,7 @@ fn a_will_beyond_the_limit_stays_with_its_broker() {
     let (mut rig, watcher) = watched(Rig::durable_with(config));
     rig.connect(Connect { will: Some(will("will/b", 0)), ..connect("b") });
     let a = rig.connect(device());
-    assert_eq!((rig.store().will_totals().0, rig.engine.counters().limits.wills), (1, 1));
+    assert_eq!((rig.store().wills().totals().0, rig.engine.counters().limits.wills), (1, 1));
     rig.lose(a);
     assert_eq!(rig.received(watcher), [GONE]);
 }
@@ -140,11 +140,11 @@ fn a_broker_that_serves_without_a_quorum_tells_its_own_subscribers_once() {
     let (mut rig, watcher) = watched(Rig::durable());
     let a = rig.connect(device());
     rig.answers.sessions = false;
-    rig.store().set_will_keeping(WillKeeping::CutOff);
+    rig.store().wills().set_keeping(WillKeeping::CutOff);
     rig.lose(a);
     assert_eq!(rig.received(watcher), [GONE]);
     rig.commit_held();
-    assert_eq!((rig.store().will_totals(), rig.received(watcher).len()), ((0, 0), 0));
+    assert_eq!((rig.store().wills().totals(), rig.received(watcher).len()), ((0, 0), 0));
 }
 
 #[test]

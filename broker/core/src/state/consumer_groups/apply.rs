@@ -37,23 +37,27 @@ impl Applying<'_> {
                 return self.open_reader(session.client_id, reader.into_owned(), goes_on);
             }
             Op::Close { session, text } => {
-                return store.reading().close(session.client_id, text).map_or(NoFeed, |_| Done);
+                return store
+                    .consumers
+                    .lock()
+                    .close(session.client_id, text)
+                    .map_or(NoFeed, |_| Done);
             }
             Op::Fill { session, text, messages, to } => {
                 return self.fill_session(session, text, messages, to).unwrap_or(NoFeed);
             }
             Op::Create { selection, start } => {
-                return store.reading().groups.create(&selection, Some(start));
+                return store.consumers.lock().groups.create(&selection, Some(start));
             }
             Op::Join { selection, member, window } => {
-                let (groups, start) = (&mut store.reading().groups, self.origin.start);
+                let (groups, start) = (&mut store.consumers.lock().groups, self.origin.start);
                 let created = groups.create(&selection, None);
                 let joined = groups.change(&selection, |it, _, _| it.join(member, start, window));
                 Some(if joined == Some(true) { Done } else { created })
             }
             Op::Supply(selection, scan) => {
                 self.control.work.total += scan.found.len() as u64;
-                let groups = &mut store.reading().groups;
+                let groups = &mut store.consumers.lock().groups;
                 groups
                     .change(&selection, |queue, _, tally| queue.supply(&scan, tally))
                     .map(|()| Done)
@@ -61,9 +65,11 @@ impl Applying<'_> {
             Op::Report(report) => self.take_report(&report),
             Op::Rewind { stream, group, offset } => store.streams().bounds(stream).and_then(|it| {
                 let offset = offset.clamp(it.first, it.end);
-                store.reading().groups.rewind(stream, group, offset).map(|()| Done)
+                store.consumers.lock().groups.rewind(stream, group, offset).map(|()| Done)
             }),
-            Op::DeleteGroup { stream, group } => store.reading().groups.delete(stream, group),
+            Op::DeleteGroup { stream, group } => {
+                store.consumers.lock().groups.delete(stream, group)
+            }
         };
         store.streams().note_change();
         outcome.unwrap_or(NoFeed)
@@ -71,7 +77,7 @@ impl Applying<'_> {
 
     /// The members of groups at this process, and at the node's earlier ones, are gone.
     pub(in crate::state) fn dismiss_from_groups(&mut self, node: NodeId, start: u64) {
-        self.store.reading().groups.dismiss(node, start);
+        self.store.consumers.lock().groups.dismiss(node, start);
         self.store.streams().note_change();
     }
 
@@ -81,7 +87,7 @@ impl Applying<'_> {
         mut new: ReaderState,
         goes_on: bool,
     ) -> OperationOutcome {
-        let mut reading = self.store.reading();
+        let mut reading = self.store.consumers.lock();
         if let Some(earlier) = reading.close(client_id, new.tag.text()).filter(|_| goes_on) {
             new.position = earlier.position;
         }
@@ -103,7 +109,7 @@ impl Applying<'_> {
             return Some(Full);
         }
         let (store, since) = (self.store, Since::at(self.now));
-        let mut reading = store.reading();
+        let mut reading = store.consumers.lock();
         let readers = reading.readers.get_mut(session.client_id)?;
         let reader = readers.iter_mut().find(|reader| reader.tag.text() == text)?;
         if let Some(to) = to {
@@ -133,7 +139,7 @@ impl Applying<'_> {
         self.catch_up(client_id);
         let limits = &self.limits;
         self.control.totals.bytes < limits.bytes_total_max
-            && self.store.shard(client_id).get(client_id).is_some_and(|record| {
+            && self.store.sessions.shard(client_id).get(client_id).is_some_and(|record| {
                 record.has_room(0, limits)
                     && record.messages <= limits.in_flight_max + limits.messages_max / 2
                     && record.bytes <= limits.bytes_max / 2
@@ -143,14 +149,15 @@ impl Applying<'_> {
     fn take_report(&mut self, report: &Report) -> Option<OperationOutcome> {
         let Report { selection, member, ends, is_last } = report;
         self.control.work.total += ends.len() as u64 * MESSAGE;
-        let given_up = self.store.reading().groups.change(selection, |queue, tries, tally| {
-            let given_up = ends.iter().filter_map(|end| queue.end(*member, *end, tries, tally));
-            let given_up: Vec<Job> = given_up.collect();
-            if *is_last {
-                queue.leave(*member);
-            }
-            given_up
-        })?;
+        let given_up =
+            self.store.consumers.lock().groups.change(selection, |queue, tries, tally| {
+                let given_up = ends.iter().filter_map(|end| queue.end(*member, *end, tries, tally));
+                let given_up: Vec<Job> = given_up.collect();
+                if *is_last {
+                    queue.leave(*member);
+                }
+                given_up
+            })?;
         given_up.into_iter().for_each(|job| self.emit_given_up(selection, job));
         Some(Done)
     }

@@ -250,7 +250,8 @@ impl ReplicatedState {
     /// The groups of a stream, by name.
     #[must_use]
     pub fn stream_groups(&self, stream: &str) -> Vec<GroupStatus> {
-        let of_stream = self.reading().groups.streams.get(stream).cloned().unwrap_or_default();
+        let of_stream =
+            self.consumers.lock().groups.streams.get(stream).cloned().unwrap_or_default();
         let Some(bounds) = self.streams().bounds(stream) else { return Vec::new() };
         of_stream.groups.iter().map(|(name, group)| group.status(name, bounds)).collect()
     }
@@ -258,7 +259,7 @@ impl ReplicatedState {
     /// What is new for a member behind the lease `after`; `None` if its group is gone.
     pub(crate) fn standing(&self, of: &Selection, id: MemberId, after: u64) -> Option<Standing> {
         let bounds = self.streams().bounds(&of.stream)?;
-        let mut reading = self.reading();
+        let mut reading = self.consumers.lock();
         let group = reading.groups.group(of)?;
         let queue = group.queues.get(&of.filter);
         let short =

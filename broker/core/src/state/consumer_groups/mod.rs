@@ -1,4 +1,4 @@
-//! Who reads the streams, and how far: the readers of durable sessions, and the groups. Pure.
+//! The positions of consumer groups and durable sessions in streams. Pure.
 //!
 //! Applying never reads a message of a stream. Workers do, and propose what they have found.
 
@@ -8,7 +8,7 @@ mod operation;
 mod work_queue;
 
 use std::io;
-use std::sync::MutexGuard;
+use std::sync::{Mutex, MutexGuard};
 
 use rpds::RedBlackTreeMapSync;
 
@@ -19,7 +19,7 @@ pub use operation::{
 };
 pub(crate) use work_queue::{Job, SUPPLY};
 
-use super::store::{ReplicatedState, lock};
+use super::store::lock;
 use crate::stored::{RangeReader, Sink};
 use crate::types::ClientId;
 
@@ -64,19 +64,23 @@ impl Reading {
     }
 }
 
-impl ReplicatedState {
-    pub(super) fn reading(&self) -> MutexGuard<'_, Reading> {
-        lock(&self.reading)
+/// The consumer groups of all streams, and the stream readers of durable sessions.
+#[derive(Debug, Default)]
+pub(crate) struct ConsumerStore(Mutex<Reading>);
+
+impl ConsumerStore {
+    pub(super) fn lock(&self) -> MutexGuard<'_, Reading> {
+        lock(&self.0)
     }
 
     /// The readers of a durable session.
     pub(crate) fn readers_of(&self, client_id: &str) -> Vec<ReaderState> {
-        self.reading().readers.get(client_id).cloned().unwrap_or_default()
+        self.lock().readers.get(client_id).cloned().unwrap_or_default()
     }
 
     /// Where one of them stands.
     pub(crate) fn position_of(&self, client_id: &str, text: &str) -> Option<Position> {
-        let reading = self.reading();
+        let reading = self.lock();
         let mut readers = reading.readers.get(client_id)?.iter();
         readers.find(|reader| reader.tag.text() == text).map(|reader| reader.position)
     }

@@ -54,7 +54,7 @@ impl QueueAges {
     pub fn sample(&mut self, store: &ReplicatedState, now: Duration) -> OldestQueued {
         let mut oldest = OldestQueued::default();
         let mut earlier = std::mem::take(&mut self.shards);
-        store.scan(|number, slot, record| {
+        store.sessions.scan(|number, slot, record| {
             if record.messages == 0 {
                 return;
             }

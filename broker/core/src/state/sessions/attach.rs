@@ -20,7 +20,7 @@ impl Applying<'_> {
         client_id: &str,
         claim: Option<Claim>,
     ) -> Option<Claim> {
-        let shard = self.store.shard(client_id);
+        let shard = self.store.sessions.shard(client_id);
         let known = shard.get(client_id).map(|record| record.claim).unwrap_or_default();
         claim.map_or(Some(known), |claim| (claim >= known).then_some(claim))
     }
@@ -55,7 +55,7 @@ impl Applying<'_> {
         self.end_if_doomed(client_id);
         self.spare_will(client_id, |owner| may_resume(owner, asked.username));
         let goes_on = {
-            let shard = self.store.shard(client_id);
+            let shard = self.store.sessions.shard(client_id);
             // One whose time is over is over, though nobody has looked yet. [MQTT-4.1.0-2]
             let found = shard.get(client_id).filter(|record| self.now < record.expires_at);
             found.is_some_and(|record| {
@@ -64,7 +64,8 @@ impl Applying<'_> {
         };
         if !goes_on {
             // Counted first, since the earlier session may leave a remnant.
-            let others = self.control.totals.sessions - u64::from(self.store.contains(client_id));
+            let others =
+                self.control.totals.sessions - u64::from(self.store.sessions().contains(client_id));
             self.end_session(client_id);
             if others >= self.limits.sessions_max {
                 return OperationOutcome::Full;
@@ -81,7 +82,7 @@ impl Applying<'_> {
         let holder = SessionHolder { node, start, worker: asked.worker };
         self.control.hold(Some(holder));
         let control = &mut self.control;
-        let mut shard = self.store.shard(client_id);
+        let mut shard = self.store.sessions.shard(client_id);
         shard.set_user(client_id, asked.username);
         shard.change(client_id, |record| {
             control.comes_back(record);
@@ -106,7 +107,7 @@ impl Applying<'_> {
     /// Adds Subscriptions that the session does not have.
     fn give(&mut self, session: SessionRef<'_>, mut subscriptions: Vec<SubscriptionState>) {
         {
-            let shard = self.store.shard(session.client_id);
+            let shard = self.store.sessions.shard(session.client_id);
             let Some(record) = shard.get(session.client_id) else { return };
             let has = |filter: &str| record.subscriptions.position(filter).is_some();
             subscriptions.retain(|subscription| !has(&subscription.filter));

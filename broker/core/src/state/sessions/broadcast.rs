@@ -10,6 +10,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::index::Holding;
+use super::is_indexed;
 use super::record::SessionRecord;
 use super::shard::{Incoming, KeepCount, entry, terms};
 use super::sweep::Cursor;
@@ -19,7 +20,6 @@ use crate::router::Message;
 use crate::session::DeliveryState;
 use crate::sorted::Sorted;
 use crate::state::apply::Applying;
-use crate::state::store::is_indexed;
 use crate::state::work::{LOOK, MESSAGE, copy_of};
 use crate::state::{SHARDS, SessionKey, shard_of};
 use crate::stored::StoredMessage;
@@ -165,7 +165,15 @@ impl Applying<'_> {
             return;
         }
         let key = |&Holding { place, .. }: &Holding| {
-            Some(self.store.shard_at(place.shard()).table.at(place.slot())?.client_id.clone())
+            Some(
+                self.store
+                    .sessions
+                    .shard_at(place.shard())
+                    .table
+                    .at(place.slot())?
+                    .client_id
+                    .clone(),
+            )
         };
         let mut keys: Vec<SessionKey> = holdings.iter().filter_map(key).collect();
         // The order of slots differs between brokers.
@@ -179,7 +187,8 @@ impl Applying<'_> {
         if all.is_empty() {
             return;
         }
-        let Some(key) = self.store.shard(client_id).get(client_id).map(|it| it.client_id.clone())
+        let Some(key) =
+            self.store.sessions.shard(client_id).get(client_id).map(|it| it.client_id.clone())
         else {
             return;
         };
@@ -199,9 +208,10 @@ impl Applying<'_> {
             let Broadcasts { cursor, served, .. } = &self.control.broadcasts;
             let count =
                 (end - self.control.work.total).div_ceil(LOOK + MESSAGE).min(PORTION) as usize;
-            let shard = self.store.shard_at(cursor.shard);
+            let shard = self.store.sessions.shard_at(cursor.shard);
             let (topic, among) = (oldest.message.topic(), (cursor.shard, &shard.table));
-            let slots = self.store.read_index().receivers(topic, among, cursor.passed(), count);
+            let slots =
+                self.store.sessions.read_index().receivers(topic, among, cursor.passed(), count);
             let records = slots.iter().filter_map(|slot| shard.table.at(*slot));
             let copies = records.clone().map(|it| copy_of(it)).sum::<u64>();
             let mut keys: Vec<SessionKey> = records.map(|it| it.client_id.clone()).collect();
@@ -232,7 +242,7 @@ impl Applying<'_> {
         };
         let mut kept = KeepCount::default();
         for key in keys {
-            let mut shard = self.store.shard(key.as_str());
+            let mut shard = self.store.sessions.shard(key.as_str());
             let record = shard.get(key.as_str());
             if let Some(entry) =
                 record.and_then(|it| entry(key, &incoming, matching(it, incoming.topic)))

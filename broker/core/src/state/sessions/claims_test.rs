@@ -42,7 +42,7 @@ fn an_older_connection_neither_ends_nor_takes_the_session_of_a_newer_one() {
             assert!(applied.ready.is_empty(), "nobody is told to look");
         }
     }
-    assert!(machine.store.is_held("a", attachment));
+    assert!(machine.store.sessions().is_held("a", attachment));
     // All that has changed is what the state remembers of who has proposed.
     assert_eq!(machine.encoded().len(), before.len());
 }
@@ -56,7 +56,7 @@ fn a_newer_connection_has_the_session_also_when_its_client_is_away() {
     assert!(matches!(newer, OperationOutcome::Attached { session_present: true, .. }));
     let discard = Operation::DiscardClaimed { claim: claim(6, 2), client_id: "a" };
     assert_eq!(machine.one(discard), OperationOutcome::Done);
-    assert!(!machine.store.contains("a"));
+    assert!(!machine.store.sessions().contains("a"));
 }
 
 #[test]

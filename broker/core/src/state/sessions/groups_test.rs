@@ -93,7 +93,7 @@ fn what_a_member_that_ends_was_sent_with_qos_2_goes_to_nobody_else() {
             is_will_dropped: false,
             expiry_seconds: Some(0),
         });
-        assert!(!machine.store.contains(holder));
+        assert!(!machine.store.sessions().contains(holder));
         assert_eq!(has_it(&machine, other), goes_on, "{qos:?} {was_sent}");
     }
 }

@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use super::group::{Group, Member};
 use super::table::{Slot, Table};
+use super::{is_indexed, is_membership};
 use crate::codec::packet::SubscriptionOptions;
 use crate::session::SubscriptionState;
 use crate::sorted::Sorted;
-use crate::state::store::{is_indexed, is_membership};
 use crate::state::{SHARDS, SessionKey};
 use crate::topic::{FilterTrie, TopicFilter};
 use crate::types::{NodeId, SubscriptionId};

@@ -25,13 +25,13 @@ impl ReplicatedState {
     pub fn list_offline(&self, shards: impl Iterator<Item = usize>, page: &mut ClientPage<'_>) {
         if let Some(query) = page.plain_query() {
             let after = query.after.as_ref().map(|last| last.client_id.clone());
-            return self.in_turns(shards, after, |_, shard, after| {
+            return self.sessions.in_turns(shards, after, |_, shard, after| {
                 let slots =
                     shard.table.slots_after(after.as_deref()).filter(|it| shard.is_away(*it));
                 page.offer_sorted(slots, |slot| Some(self.listed(shard.table.at(slot)?))).map(Some)
             });
         }
-        self.in_turns(shards, 0, |_, shard, from| {
+        self.sessions.in_turns(shards, 0, |_, shard, from| {
             let offline = |slot| shard.table.at(slot).filter(|_| shard.is_away(slot));
             let slots = from..shard.table.slot_count();
             page.offer_some(slots, |slot| Some(self.listed(offline(slot as Slot)?)))
@@ -40,7 +40,7 @@ impl ReplicatedState {
 
     /// The queue of a session; an empty one if there is no such session.
     pub(crate) fn queue_of(&self, client_id: &str) -> StoredQueue {
-        let shard = self.shard(client_id);
+        let shard = self.sessions.shard(client_id);
         shard.get(client_id).map_or_else(StoredQueue::default, |record| StoredQueue {
             messages: record.messages,
             bytes: record.bytes,
@@ -52,11 +52,11 @@ impl ReplicatedState {
     /// One session. It reads queued messages from their files, and leaves out unreadable ones.
     #[must_use]
     pub fn client(&self, client_id: &str, policy: &Policy) -> Option<ClientDetail> {
-        let shard = self.shard(client_id);
+        let shard = self.sessions.shard(client_id);
         let record = shard.get(client_id)?;
         let mut oldest = Vec::new();
         record.read(0..u64::MAX, ClientDetail::QUEUE_MAX, &mut oldest);
-        let readers = self.readers_of(client_id);
+        let readers = self.consumers.readers_of(client_id);
         let ordinary = record.subscriptions.iter().map(|one| (&*one.filter, one.options));
         let mut detail = ClientDetail {
             summary: self.listed(record).summary(),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::entry::{Entry, Progress};
 use super::group::Group;
 use super::index::Place;
+use super::is_membership;
 use super::record::{SPAN_MAX, SessionRecord};
 use super::shard::Incoming;
 use crate::session::ReaderTag;
@@ -14,7 +15,6 @@ use crate::state::apply::Applying;
 use crate::state::batch::OperationOutcome;
 use crate::state::operation::{GroupForm, Pick, SessionRef};
 use crate::state::publish::DueWill;
-use crate::state::store::is_membership;
 use crate::state::work::{CHANGE, MESSAGE};
 use crate::state::{SessionHolder, SessionKey, shard_of};
 use crate::topic::is_shared;
@@ -42,7 +42,7 @@ impl Applying<'_> {
         let (mut is_over, mut will, mut holder) = (false, None, None);
         let mut is_member = false;
         let control = &mut self.control;
-        self.store.shard(client_id).change(client_id, |record| {
+        self.store.sessions.shard(client_id).change(client_id, |record| {
             record.note_sent(sent_to);
             holder = record.holder.take();
             if holder.is_some() {
@@ -85,7 +85,7 @@ impl Applying<'_> {
     pub(super) fn take_over(&mut self, client_id: &str) {
         let (mut will, mut holder) = (None, None);
         let control = &mut self.control;
-        self.store.shard(client_id).change(client_id, |record| {
+        self.store.sessions.shard(client_id).change(client_id, |record| {
             holder = record.holder.take();
             if holder.is_some() {
                 control.goes_away(record);
@@ -156,13 +156,13 @@ impl Applying<'_> {
 
     /// Ends a Subscription of a client that is away.
     pub(in crate::state) fn revoke(&mut self, client_id: &str, filter: &str) -> OperationOutcome {
-        let sent_to = match self.store.shard(client_id).get(client_id) {
+        let sent_to = match self.store.sessions.shard(client_id).get(client_id) {
             Some(it) if it.holder.is_none() && it.subscriptions.position(filter).is_some() => {
                 self.control.comes_back(it);
                 it.sent_to
             }
             Some(it) if it.holder.is_none() => {
-                let closed = self.store.reading().close(client_id, filter);
+                let closed = self.store.consumers.lock().close(client_id, filter);
                 return closed.map_or(OperationOutcome::Stale, |_| OperationOutcome::Done);
             }
             _ => return OperationOutcome::Stale,
@@ -170,7 +170,7 @@ impl Applying<'_> {
         // Nobody has said that its group has members outside the state. A message that was given to
         // such members would be lost if there are none.
         self.end_subscriptions(client_id, &[filter], Some((sent_to, &[])));
-        if let Some(record) = self.store.shard(client_id).get(client_id) {
+        if let Some(record) = self.store.sessions.shard(client_id).get(client_id) {
             self.control.goes_away(record);
         }
         OperationOutcome::Done
@@ -186,14 +186,14 @@ impl Applying<'_> {
         let number = shard_of(client_id);
         let mut has_changed = false;
         for filter in filters {
-            let mut shard = self.store.shard_at(number);
+            let mut shard = self.store.sessions.shard_at(number);
             let Some(slot) = shard.slot_of(client_id) else { continue };
             let Some(record) = shard.table.at_mut(slot) else { continue };
             let place = record.subscriptions.position(filter);
             let Some(place) = place else { continue };
             let subscription = record.subscriptions.swap_remove(place);
             let key = record.client_id.clone();
-            let mut index = self.store.write_index();
+            let mut index = self.store.sessions.write_index();
             has_changed |= index.remove(&shard.table, Place::new(number, slot), &subscription);
             drop((shard, index));
             if is_membership(&subscription) {
@@ -204,7 +204,7 @@ impl Applying<'_> {
             }
         }
         if has_changed {
-            self.store.index_changed();
+            self.store.sessions.index_changed();
         }
     }
 
@@ -214,15 +214,15 @@ impl Applying<'_> {
         if let Some(key) = key
             && !filters.is_empty()
         {
-            let mut index = self.store.write_index();
+            let mut index = self.store.sessions.write_index();
             filters.iter().for_each(|filter| index.set_node(filter, &key, node));
             drop(index);
-            self.store.index_changed();
+            self.store.sessions.index_changed();
         }
     }
 
     fn shared_filters(&self, client_id: &str) -> (Option<SessionKey>, Vec<Arc<str>>) {
-        let shard = self.store.shard(client_id);
+        let shard = self.store.sessions.shard(client_id);
         let Some(record) = shard.get(client_id) else { return (None, Vec::new()) };
         let shared = record.subscriptions.iter().filter(|s| is_shared(&s.filter));
         (Some(record.client_id.clone()), shared.map(|s| Arc::clone(&s.filter)).collect())
@@ -235,7 +235,7 @@ impl Applying<'_> {
         let (key, filters) = self.shared_filters(client_id);
         let Some(key) = key else { return };
         let others: Vec<Arc<str>> = {
-            let index = self.store.read_index();
+            let index = self.store.sessions.read_index();
             let has_others = |filter: &Arc<str>| {
                 let group = index.groups.get(filter);
                 live.contains(&&**filter) || group.is_some_and(Group::has_connected)
@@ -246,7 +246,7 @@ impl Applying<'_> {
             return;
         }
         let is_meant = |share: &str| others.iter().any(|other| **other == *share);
-        let left = match self.store.shard(client_id).get(client_id) {
+        let left = match self.store.sessions.shard(client_id).get(client_id) {
             Some(record) => unacknowledged(record, SPAN_MAX, is_meant),
             None => return,
         };
@@ -257,7 +257,7 @@ impl Applying<'_> {
     /// The session has left a group: what it was not sent of it goes to others. What nobody takes
     /// stays.
     fn hand_on_unsent(&mut self, key: &SessionKey, filter: &str, sent_to: u64, live: &[&str]) {
-        let left = match self.store.shard(key.as_str()).get(key.as_str()) {
+        let left = match self.store.sessions.shard(key.as_str()).get(key.as_str()) {
             Some(record) => {
                 let mut left = unacknowledged(record, SPAN_MAX, |share| share == filter);
                 left.retain(|(seq, _)| *seq > sent_to);
@@ -271,7 +271,7 @@ impl Applying<'_> {
 
     /// Messages that others have now.
     fn finish_all(&mut self, client_id: &str, seqs: &[u64]) {
-        let mut shard = self.store.shard(client_id);
+        let mut shard = self.store.sessions.shard(client_id);
         let Some(record) = shard.get_mut(client_id) else { return };
         self.change_queue(record, |record| {
             for seq in seqs {

@@ -29,7 +29,8 @@ fn a_long_queue_is_sent_as_packet_identifiers_become_free() {
     assert_eq!((last, machine.store.totals().messages), (OperationOutcome::Done, WINDOW + 10));
     let sendable = |machine: &Machine| {
         let mut found = Vec::new();
-        let _ = machine.store.read("backend", session.attachment, WINDOW, 100, &mut found);
+        let _ =
+            machine.store.sessions().read("backend", session.attachment, WINDOW, 100, &mut found);
         found.iter().map(|outbound| outbound.seq - WINDOW).collect::<Vec<_>>()
     };
     assert_eq!(sendable(&machine), [0]);
@@ -40,7 +41,7 @@ fn a_long_queue_is_sent_as_packet_identifiers_become_free() {
 
     // A take-over sets DUP only on what may have been sent.
     let attachment = machine.attach("backend");
-    assert_eq!(machine.store.view("backend", attachment).unwrap().sent_to, WINDOW + 2);
+    assert_eq!(machine.store.sessions().view("backend", attachment).unwrap().sent_to, WINDOW + 2);
 }
 
 #[test]

@@ -29,3 +29,174 @@ pub(super) mod sweep;
 mod sweep_test;
 pub(super) mod table;
 pub(super) mod totals;
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+
+use super::store::lock;
+use super::{DurableRoute, Outbound, SHARDS, SessionHolder, shard_of};
+use crate::session::SubscriptionState;
+use crate::topic::is_shared;
+use crate::types::{Claim, Millis, NodeId, PacketId, QoS};
+use index::Index;
+use shard::Shard;
+use table::Table;
+
+/// What the worker of a session's connection begins with.
+#[derive(Debug, Clone, PartialEq)]
+pub struct SessionView {
+    /// Its Subscriptions.
+    pub subscriptions: Vec<SubscriptionState>,
+    /// QoS 2 messages that the client has published and not released.
+    pub inbound_qos2: Vec<PacketId>,
+    /// Number of the first message that is not done.
+    pub first_seq: u64,
+    /// The last message that may have been sent on an earlier connection.
+    pub sent_to: u64,
+}
+
+/// All durable sessions, and the index of their subscriptions.
+#[derive(Debug)]
+pub struct SessionStore {
+    shards: [Mutex<Shard>; SHARDS],
+    index: RwLock<Index>,
+    /// Rises with each change of who wants which topic.
+    version: AtomicU64,
+    has_subscriptions: AtomicBool,
+    unreachable: Mutex<Vec<NodeId>>,
+}
+
+/// Whether messages of QoS 1 and 2 for this Subscription go by way of the tree of filters.
+pub(super) fn is_indexed(subscription: &SubscriptionState) -> bool {
+    subscription.options.qos != QoS::AtMostOnce && !is_shared(&subscription.filter)
+}
+
+/// Whether its session is a member of a durable group.
+pub(super) fn is_membership(subscription: &SubscriptionState) -> bool {
+    subscription.options.qos != QoS::AtMostOnce && is_shared(&subscription.filter)
+}
+
+impl SessionStore {
+    pub(super) fn new(seed: u64) -> Self {
+        Self {
+            shards: std::array::from_fn(|_| Mutex::new(Shard::new(seed, Table::default()))),
+            index: RwLock::new(Index::new(seed)),
+            version: AtomicU64::default(),
+            has_subscriptions: AtomicBool::default(),
+            unreachable: Mutex::default(),
+        }
+    }
+
+    /// Whether there is a session of this Client Identifier.
+    #[must_use]
+    pub fn contains(&self, client_id: &str) -> bool {
+        self.shard(client_id).get(client_id).is_some()
+    }
+
+    /// Whether the session is this connection's still.
+    #[must_use]
+    pub fn is_held(&self, client_id: &str, attachment: u64) -> bool {
+        let shard = self.shard(client_id);
+        let record = shard.get(client_id);
+        record.is_some_and(|r| r.attachment == attachment && r.holder.is_some())
+    }
+
+    /// Where the session's client is connected, and the number of its time there.
+    #[must_use]
+    pub fn holding(&self, client_id: &str) -> Option<(SessionHolder, u64)> {
+        let shard = self.shard(client_id);
+        let record = shard.get(client_id)?;
+        record.holder.map(|holder| (holder, record.attachment))
+    }
+
+    /// Rises with each change of who wants which topic: a [`DurableRoute`] of this version is as
+    /// good as a new one.
+    #[must_use]
+    pub fn version(&self) -> u64 {
+        self.version.load(Ordering::Acquire)
+    }
+
+    /// Fills in which durable sessions want a topic.
+    pub fn route(&self, topic: &str, route: &mut DurableRoute) {
+        if self.has_subscriptions.load(Ordering::Acquire) {
+            self.read_index().route(topic, route);
+        } else {
+            *route = DurableRoute::default();
+        }
+    }
+
+    /// The session, if it is still this connection's.
+    #[must_use]
+    pub fn view(&self, client_id: &str, attachment: u64) -> Option<SessionView> {
+        let shard = self.shard(client_id);
+        let record = shard.get(client_id).filter(|record| record.attachment == attachment)?;
+        Some(SessionView {
+            subscriptions: record.subscriptions.to_vec(),
+            inbound_qos2: record.inbound.iter().copied().collect(),
+            first_seq: record.first_seq,
+            sent_to: record.sent_to,
+        })
+    }
+
+    /// Appends what is to be sent to the client from the message `from` on, at most so many; gives
+    /// the number to go on with. `None` when the session is no longer this connection's.
+    #[must_use]
+    pub fn read(
+        &self,
+        client_id: &str,
+        attachment: u64,
+        from: u64,
+        count_max: usize,
+        into: &mut Vec<Outbound>,
+    ) -> Option<u64> {
+        let shard = self.shard(client_id);
+        let record = shard.get(client_id)?;
+        let is_held = record.attachment == attachment && record.holder.is_some();
+        is_held.then(|| record.read(from..record.window_end(), count_max, into))
+    }
+
+    /// Notes whether this node's link to another is broken. Nothing that is replicated depends on it.
+    pub fn set_unreachable(&self, node: NodeId, is_unreachable: bool) {
+        let mut nodes = lock(&self.unreachable);
+        nodes.retain(|other| *other != node);
+        nodes.extend(is_unreachable.then_some(node));
+    }
+
+    /// The attachment of a durable session that has a will, and an older connection on such a node.
+    pub(crate) fn stranded_will(&self, client_id: &str, claim: Claim) -> Option<u64> {
+        if lock(&self.unreachable).is_empty() {
+            return None;
+        }
+        let shard = self.shard(client_id);
+        let record = shard.get(client_id).filter(|it| it.will.is_some() && it.claim < claim)?;
+        let node = record.holder?.node;
+        lock(&self.unreachable).contains(&node).then_some(record.attachment)
+    }
+
+    pub(super) fn shard(&self, client_id: &str) -> MutexGuard<'_, Shard> {
+        lock(&self.shards[shard_of(client_id)])
+    }
+
+    pub(super) fn shard_at(&self, number: usize) -> MutexGuard<'_, Shard> {
+        lock(&self.shards[number])
+    }
+
+    pub(super) fn read_index(&self) -> RwLockReadGuard<'_, Index> {
+        self.index.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn write_index(&self) -> RwLockWriteGuard<'_, Index> {
+        self.index.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Who wants which topic has changed.
+    pub(super) fn index_changed(&self) {
+        self.has_subscriptions.store(!self.read_index().is_empty(), Ordering::Release);
+        self.version.fetch_add(1, Ordering::AcqRel);
+    }
+
+    /// When a session expires or its will is due next.
+    pub(super) fn next_due(&self) -> Option<Millis> {
+        self.shards.iter().filter_map(|shard| lock(shard).next_due()).min()
+    }
+}

@@ -14,11 +14,11 @@ use crate::types::{NodeId, QoS};
 const QOS: QoS = QoS::AtLeastOnce;
 
 fn held<'a>(machine: &Machine, id: &'a str) -> SessionRef<'a> {
-    session(id, machine.store.holding(id).unwrap().1)
+    session(id, machine.store.sessions().holding(id).unwrap().1)
 }
 
 fn record(machine: &Machine, id: &str) -> Arc<SessionRecord> {
-    Arc::clone(machine.store.shard(id).get(id).unwrap())
+    Arc::clone(machine.store.sessions.shard(id).get(id).unwrap())
 }
 
 #[test]

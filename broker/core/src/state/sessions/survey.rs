@@ -6,6 +6,7 @@ use std::sync::{Arc, MutexGuard};
 
 use broker_policy::{Action, Policy};
 
+use super::SessionStore;
 use super::record::SessionRecord;
 use super::shard::Shard;
 use super::table::Slot;
@@ -21,8 +22,8 @@ use crate::way::{Fate, Probe, Reception};
 impl ReplicatedState {
     /// Shows the Subscriptions of all sessions from this Client Identifier on.
     pub fn show_subscriptions(&self, first: &str, visitor: &mut impl SubscriptionVisitor) {
-        self.walk(first, |record| {
-            let readers = self.readers_of(record.client_id.as_str());
+        self.sessions.walk(first, |record| {
+            let readers = self.consumers.readers_of(record.client_id.as_str());
             let filters = record.filters().chain(readers.iter().map(|reader| reader.listed()));
             let shares = record.queue.iter().map(|entry| entry.share().map(|share| &**share));
             (!visitor.is_done_at(record.client_id.as_str()))
@@ -33,10 +34,10 @@ impl ReplicatedState {
     /// Whether the client that has this Subscription is connected; `None` if there is no such one.
     #[must_use]
     pub fn is_subscriber_connected(&self, client_id: &str, filter: &str) -> Option<bool> {
-        let shard = self.shard(client_id);
+        let shard = self.sessions.shard(client_id);
         let record = shard.get(client_id)?;
         let has_it = record.subscriptions.position(filter).is_some()
-            || self.position_of(client_id, filter).is_some();
+            || self.consumers.position_of(client_id, filter).is_some();
         has_it.then_some(record.holder.is_some())
     }
 
@@ -49,7 +50,7 @@ impl ReplicatedState {
         visit: &mut impl FnMut(Reception<'_>),
     ) {
         let topic = probe.message.topic();
-        self.walk("", |record| {
+        self.sessions.walk("", |record| {
             let holder = record.as_holder();
             if holder.is_connected {
                 return Some(0);
@@ -78,7 +79,7 @@ impl ReplicatedState {
 
     /// Why a session would not keep a message of QoS 1 or 2.
     pub(crate) fn refusal(&self, now: Millis, client_id: &str, probe: &Probe) -> Option<Fate> {
-        self.refusal_of(now, self.shard(client_id).get(client_id)?, probe)
+        self.refusal_of(now, self.sessions.shard(client_id).get(client_id)?, probe)
     }
 
     fn refusal_of(&self, now: Millis, record: &SessionRecord, probe: &Probe) -> Option<Fate> {
@@ -105,7 +106,9 @@ impl ReplicatedState {
         }
         step.get(DELAYED_STEP).map(|(key, _)| *key)
     }
+}
 
+impl SessionStore {
     /// Visits each shard's sessions in order. `visit` returns its work, or `None` to leave the shard.
     pub(super) fn walk(&self, first: &str, mut visit: impl FnMut(&SessionRecord) -> Option<usize>) {
         self.in_turns(0..SHARDS, first.to_owned(), |_, shard, first| {

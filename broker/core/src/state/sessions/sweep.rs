@@ -183,7 +183,7 @@ impl ReplicatedState {
     ) -> bool {
         let few = (self.at_once / 10) as usize;
         let count = |users, number| {
-            let shard = self.shard_at(number);
+            let shard = self.sessions.shard_at(number);
             shard
                 .of_users(users)
                 .filter(|it| is_meant(it.username.as_deref()))
@@ -214,9 +214,9 @@ impl ReplicatedState {
         for number in 0..SHARDS {
             let gone: Vec<SessionKey> = match &users {
                 Some(users) => {
-                    self.shard_at(number).of_users(users).filter_map(key_if_gone).collect()
+                    self.sessions.shard_at(number).of_users(users).filter_map(key_if_gone).collect()
                 }
-                None => self.shard_at(number).iter().filter_map(key_if_gone).collect(),
+                None => self.sessions.shard_at(number).iter().filter_map(key_if_gone).collect(),
             };
             for key in gone {
                 let mut control = self.control();
@@ -233,7 +233,7 @@ impl Applying<'_> {
     pub(in crate::state) fn process_gone(&mut self, node: NodeId, start: u64) {
         self.dismiss_members(|holder| holder.node == node && holder.start <= start);
         self.dismiss_from_groups(node, start);
-        self.store.wills().orphan(|holder| holder.node == node && holder.start <= start);
+        self.store.wills.lock().orphan(|holder| holder.node == node && holder.start <= start);
         let holds_any = self.control.held.range((node, 0)..=(node, start)).next().is_some();
         if !holds_any || self.control.sweeps.is_leaving((node, start)) {
             return;
@@ -269,12 +269,13 @@ impl Applying<'_> {
             !matches!(*sweep.cause, Cause::Gone { .. })
                 && self
                     .store
+                    .sessions
                     .shard(client_id)
                     .get(client_id)
                     .is_some_and(|it| sweep.ends(it, self.context.policy))
         };
         if self.control.sweeps.waiting.iter().any(ends) {
-            self.store.shard(client_id).change(client_id, |record| record.will = None);
+            self.store.sessions.shard(client_id).change(client_id, |record| record.will = None);
             self.end_session(client_id);
         }
     }
@@ -284,7 +285,7 @@ impl Applying<'_> {
     pub(super) fn spare_will(&self, client_id: &str, is_back: impl Fn(Option<&str>) -> bool) {
         let sweeps = &self.control.sweeps.waiting;
         if !sweeps.is_empty()
-            && let Some(record) = self.store.shard(client_id).get_mut(client_id)
+            && let Some(record) = self.store.sessions.shard(client_id).get_mut(client_id)
             && sweeps.iter().any(|sweep| sweep.detaches(record))
             && is_back(record.username.as_deref())
         {
@@ -309,7 +310,7 @@ impl Applying<'_> {
 
     /// Deals with the next few sessions of a shard, and returns the last of them.
     fn sweep_portion(&mut self, sweep: &Sweep, end: u64) -> Option<SessionKey> {
-        let shard = self.store.shard_at(sweep.cursor.shard);
+        let shard = self.store.sessions.shard_at(sweep.cursor.shard);
         let records: Vec<_> = shard.iter_after(sweep.cursor.passed()).take(PORTION).collect();
         let last = records.last()?.client_id.clone();
         self.control.work.total += records.len() as u64 * LOOK;

@@ -63,7 +63,7 @@ fn a_device_that_returns_before_its_turn_has_no_will_published_and_stays_connect
     machine.settle(|_| 0);
     let wills = machine.payloads("watcher");
     assert!(wills.len() == 297 && ids[..3].iter().all(|id| !wills.contains(id)));
-    assert!(ids[..2].iter().all(|id| machine.store.holding(id).is_some()));
+    assert!(ids[..2].iter().all(|id| machine.store.sessions().holding(id).is_some()));
 }
 
 #[test]
@@ -76,7 +76,8 @@ fn a_deleted_users_sessions_end_in_slices_and_a_namesake_resumes_none() {
         machine.restore();
         let outcome = machine.connect_device(&ids[0], false).outcomes[0];
         assert!(matches!(outcome, OperationOutcome::Attached { session_present: false, .. }));
-        machine.one(detach(session(&ids[1], machine.store.holding(&ids[1]).unwrap().1), 0));
+        machine
+            .one(detach(session(&ids[1], machine.store.sessions().holding(&ids[1]).unwrap().1), 0));
         assert!(machine.settle(|totals| totals.sessions) < 30);
         assert_eq!(machine.store.totals().sessions, 2);
         assert!(machine.payloads("watcher").is_empty());
@@ -126,5 +127,5 @@ fn a_later_policy_change_spares_the_session_of_a_user_who_is_admitted_again() {
     machine.connect_device("new", false);
     machine.store.shut_out(&Impact::Everyone, &machine.policy, &machine.policy);
     machine.settle(|_| 0);
-    assert!(machine.store.contains("new") && machine.store.totals().sessions == 1);
+    assert!(machine.store.sessions().contains("new") && machine.store.totals().sessions == 1);
 }

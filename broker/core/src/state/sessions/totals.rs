@@ -1,7 +1,6 @@
 //! How much one shard holds. Pure.
 
-use crate::state::SHARDS;
-use crate::state::store::ReplicatedState;
+use crate::state::{SHARDS, SessionStore};
 
 /// How much one shard holds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -18,7 +17,7 @@ pub struct ShardTotals {
     pub bytes: u64,
 }
 
-impl ReplicatedState {
+impl SessionStore {
     /// How much each shard holds, by its number. It reads every session, in short steps.
     pub fn shard_totals(&self) -> impl ExactSizeIterator<Item = ShardTotals> + '_ {
         let mut all = [ShardTotals::default(); SHARDS];

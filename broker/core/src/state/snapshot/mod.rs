@@ -54,7 +54,7 @@ impl ReplicatedState {
     /// The state as of now.
     pub(crate) fn snapshot(&self) -> ReplicatedSnapshot {
         let control = self.control();
-        let index = self.read_index();
+        let index = self.sessions.read_index();
         let last = |(key, group): (&Arc<str>, &super::sessions::group::Group)| {
             group.last.as_ref().map(|last| (Arc::clone(key), last.clone()))
         };
@@ -65,7 +65,8 @@ impl ReplicatedState {
         };
         let (delayed, broadcasts) = (control.delayed.clone(), control.broadcasts.clone());
         drop(index);
-        let records = Records(Arc::new(std::array::from_fn(|at| self.shard_at(at).table.clone())));
+        let records =
+            Records(Arc::new(std::array::from_fn(|at| self.sessions.shard_at(at).table.clone())));
         let feeds = self.feeds().state().clone();
         ReplicatedSnapshot {
             control: form,
@@ -76,8 +77,8 @@ impl ReplicatedState {
             sweeps: control.sweeps.clone(),
             feeds,
             streams: self.streams().snapshot(),
-            reading: self.reading().clone(),
-            wills: self.wills().clone(),
+            reading: self.consumers.lock().clone(),
+            wills: self.wills.lock().clone(),
         }
     }
 

@@ -39,7 +39,7 @@ impl Applying<'_> {
     fn declare_streams(&mut self, serial: u64, specs: Vec<StreamSpec>) -> OperationOutcome {
         let earlier = self.store.streams().declare(serial, specs, self.store.feeds());
         self.control.garbage.extend(earlier);
-        self.store.reading().groups.declare(self.store.streams(), self.now);
+        self.store.consumers.lock().groups.declare(self.store.streams(), self.now);
         OperationOutcome::Done
     }
 

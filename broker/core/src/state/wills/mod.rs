@@ -7,7 +7,7 @@ mod table;
 #[cfg(test)]
 mod wills_test;
 
-use std::sync::{Arc, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use broker_admin_api::PersonRequest;
 use serde::{Deserialize, Serialize};
@@ -16,7 +16,7 @@ use super::applied::Ready;
 use super::apply::Applying;
 use super::publish::DueWill;
 use super::sessions::record::StoredWill;
-use super::store::{ReplicatedState, lock};
+use super::store::lock;
 use super::work::CHANGE;
 use super::{BatchOrigin, Operation, OperationOutcome, SessionHolder, SessionRef, WillForm};
 use crate::person::is_user;
@@ -26,7 +26,7 @@ use crate::types::{Claim, ClientId, NodeId};
 use table::Kept;
 pub(super) use table::Wills;
 
-/// Bytes of operations at which a batch of [`ReplicatedState::will_erasures`] ends.
+/// Bytes of operations at which a batch of [`WillStore::erasures`] ends.
 const ERASURE_BYTES: usize = 32 << 10;
 
 /// What a node does with the wills of its sessions in memory. Nothing that is replicated depends on it.
@@ -89,65 +89,54 @@ pub enum WillOperation<'a> {
     CallOff(#[serde(borrow)] SessionRef<'a>),
 }
 
-impl ReplicatedState {
+/// The wills of all brokers' in-memory sessions.
+#[derive(Debug, Default)]
+pub struct WillStore {
+    table: Mutex<Wills>,
+    keeping: Mutex<WillKeeping>,
+}
+
+impl WillStore {
     /// What this node does with wills.
     #[must_use]
-    pub fn will_keeping(&self) -> WillKeeping {
-        *lock(&self.will_keeping)
+    pub fn keeping(&self) -> WillKeeping {
+        *lock(&self.keeping)
     }
 
-    /// What [`Self::will_keeping`] says from now on.
-    pub fn set_will_keeping(&self, keeping: WillKeeping) {
-        *lock(&self.will_keeping) = keeping;
-    }
-
-    /// Notes whether this node's link to another is broken. Nothing that is replicated depends on it.
-    pub fn set_unreachable(&self, node: NodeId, is_unreachable: bool) {
-        let mut nodes = lock(&self.unreachable);
-        nodes.retain(|other| *other != node);
-        nodes.extend(is_unreachable.then_some(node));
-    }
-
-    /// The attachment of a durable session that has a will, and an older connection on such a node.
-    pub(crate) fn stranded_will(&self, client_id: &str, claim: Claim) -> Option<u64> {
-        if lock(&self.unreachable).is_empty() {
-            return None;
-        }
-        let shard = self.shard(client_id);
-        let record = shard.get(client_id).filter(|it| it.will.is_some() && it.claim < claim)?;
-        let node = record.holder?.node;
-        lock(&self.unreachable).contains(&node).then_some(record.attachment)
+    /// What [`Self::keeping`] says from now on.
+    pub fn set_keeping(&self, keeping: WillKeeping) {
+        *lock(&self.keeping) = keeping;
     }
 
     /// The number of kept wills, and the bytes that they count.
     #[must_use]
-    pub fn will_totals(&self) -> (u64, u64) {
-        self.wills().totals()
+    pub fn totals(&self) -> (u64, u64) {
+        self.lock().totals()
     }
 
     /// The connection whose will is kept for this client.
     #[must_use]
-    pub fn will_holding(&self, client_id: &str) -> Option<(SessionHolder, Claim)> {
-        self.wills().get(client_id).map(|(kept, holder)| (holder, kept.claim))
+    pub fn holding(&self, client_id: &str) -> Option<(SessionHolder, Claim)> {
+        self.lock().get(client_id).map(|(kept, holder)| (holder, kept.claim))
     }
 
     /// Whether a node has wills to end.
     #[must_use]
-    pub fn has_wills_of(&self, node: NodeId) -> bool {
-        self.wills().holders().any(|holder| holder.node == node)
+    pub fn has_any_of(&self, node: NodeId) -> bool {
+        self.lock().holders().any(|holder| holder.node == node)
     }
 
     /// Whether [`WillOperation::PublishOrphans`] has work.
     #[must_use]
-    pub fn has_orphaned_wills(&self) -> bool {
-        self.wills().has_orphans()
+    pub fn has_orphans(&self) -> bool {
+        self.lock().has_orphans()
     }
 
     /// Batches of encoded operations that drop a user's wills. It looks at all wills, without a lock.
     #[must_use]
-    pub fn will_erasures(&self, person: &PersonRequest) -> Vec<Vec<u8>> {
+    pub fn erasures(&self, person: &PersonRequest) -> Vec<Vec<u8>> {
         let mut batches: Vec<Vec<u8>> = Vec::new();
-        for (client_id, claim, _) in self.wills_of(person) {
+        for (client_id, claim, _) in self.of_user(person) {
             let mut batch = batches.pop_if(|last| last.len() < ERASURE_BYTES).unwrap_or_default();
             let (client_id, is_published) = (client_id.as_str(), false);
             let end = Operation::Will(WillOperation::End { client_id, claim, is_published });
@@ -157,14 +146,14 @@ impl ReplicatedState {
         batches
     }
 
-    pub(super) fn wills_of(&self, person: &PersonRequest) -> Vec<(ClientId, Claim, Arc<Message>)> {
-        let wills = self.wills().clone();
+    pub(super) fn of_user(&self, person: &PersonRequest) -> Vec<(ClientId, Claim, Arc<Message>)> {
+        let wills = self.lock().clone();
         let own = wills.iter().filter(|(_, kept)| is_user(person, kept.username.as_deref()));
         own.map(|(id, kept)| (id.clone(), kept.claim, Arc::clone(&kept.message))).collect()
     }
 
-    pub(super) fn wills(&self) -> MutexGuard<'_, Wills> {
-        lock(&self.wills)
+    pub(super) fn lock(&self) -> MutexGuard<'_, Wills> {
+        lock(&self.table)
     }
 }
 
@@ -176,20 +165,24 @@ impl Applying<'_> {
                 self.end_will(client_id, claim, is_published);
             }
             WillOperation::Abandon { client_id, claim } => {
-                let has_replaced =
-                    self.store.wills().get(client_id).is_some_and(|(kept, _)| kept.has_replaced);
+                let has_replaced = self
+                    .store
+                    .wills
+                    .lock()
+                    .get(client_id)
+                    .is_some_and(|(kept, _)| kept.has_replaced);
                 self.end_will(client_id, claim, has_replaced);
             }
             WillOperation::CallOff(session) => {
                 return self.with_current(session, |record| record.will = None);
             }
             WillOperation::PublishOrphans => {
-                let orphans = self.store.wills().next_orphans();
+                let orphans = self.store.wills.lock().next_orphans();
                 let end = self.control.work.total + self.store.slice();
                 for (client_id, claim) in orphans {
                     // Wills with many receivers end the slice early.
                     if self.control.work.total >= end {
-                        self.store.wills().go_on_at(client_id);
+                        self.store.wills.lock().go_on_at(client_id);
                         break;
                     }
                     // The worker may live after all. It then closes the connection.
@@ -204,7 +197,7 @@ impl Applying<'_> {
     fn keep_will(&mut self, form: KeepForm<'_>) -> OperationOutcome {
         let KeepForm { client_id, username, claim, worker, bytes_max, will } = form;
         let is_newest = self.newest_claim(client_id, Some(claim)).is_some();
-        let mut wills = self.store.wills();
+        let mut wills = self.store.wills.lock();
         let has_replaced = wills.get(client_id).is_some();
         if !is_newest || has_replaced && wills.remove(client_id, claim).is_none() {
             return OperationOutcome::Stale;
@@ -234,7 +227,7 @@ impl Applying<'_> {
         claim: Claim,
         is_published: bool,
     ) -> Option<SessionHolder> {
-        let (kept, holder) = self.store.wills().remove(client_id, claim)?;
+        let (kept, holder) = self.store.wills.lock().remove(client_id, claim)?;
         self.control.work.total += CHANGE;
         let Kept { username, message, message_expiry_seconds, .. } = kept;
         if is_published && kept.claim == claim {

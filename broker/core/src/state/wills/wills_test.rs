@@ -45,14 +45,14 @@ fn orphans_are_published_once_and_in_slices_also_across_a_snapshot() {
     // The process was only out of reach, and its new wills stay.
     machine.keep_many("a", STEP_LOOKS_MAX);
     let mut slices = Vec::new();
-    while machine.store.has_orphaned_wills() && slices.len() < 4 {
+    while machine.store.wills().has_orphans() && slices.len() < 4 {
         slices.push(machine.published_by(WillOperation::PublishOrphans));
-        let totals = machine.store.will_totals();
+        let totals = machine.store.wills().totals();
         machine.restore();
-        assert_eq!(machine.store.will_totals(), totals);
+        assert_eq!(machine.store.wills().totals(), totals);
     }
     assert_eq!(slices, [0, STEP_WILLS_MAX, 5]);
-    assert_eq!(machine.store.will_totals().0, STEP_LOOKS_MAX as u64);
+    assert_eq!(machine.store.wills().totals().0, STEP_LOOKS_MAX as u64);
 }
 
 #[test]
@@ -64,7 +64,7 @@ fn a_restart_leaves_the_wills_to_durable_subscribers() {
     machine.start += 1;
     machine.published_by(WillOperation::PublishOrphans);
     assert_eq!(machine.payloads("reader"), ["a0", "a1"]);
-    assert_eq!(machine.store.will_totals(), (0, 0));
+    assert_eq!(machine.store.wills().totals(), (0, 0));
 }
 
 #[test]
@@ -96,9 +96,9 @@ fn a_users_wills_are_found_and_erased() {
     let ann = PersonRequest { username: "ann".into(), ..Default::default() };
     assert_eq!(machine.store.pending_of(&ann).len(), 1);
     let mut batch = machine.batch(&[]);
-    batch.operations = machine.store.will_erasures(&ann).concat().into();
+    batch.operations = machine.store.wills().erasures(&ann).concat().into();
     assert_eq!(machine.apply(&batch).live, []);
-    assert_eq!(["ann", "bob"].map(|id| machine.store.will_holding(id).is_some()), [false, true]);
+    assert_eq!(["ann", "bob"].map(|id| machine.store.wills().holding(id).is_some()), [false, true]);
 }
 
 #[test]

@@ -189,5 +189,8 @@ fn members_make_a_limited_number_of_groups() {
     }
     let late = rig.reader(returning("b"), GROUP, AtLeastOnce);
     assert_eq!(rig.received(late)[1..], ["SUBACK #1 0x97"]);
-    assert_eq!((rig.store().stream_groups("s").len(), rig.store().readers_of("b").len()), (64, 0));
+    assert_eq!(
+        (rig.store().stream_groups("s").len(), rig.store().consumers().readers_of("b").len()),
+        (64, 0)
+    );
 }

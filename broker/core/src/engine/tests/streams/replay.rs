@@ -208,14 +208,17 @@ fn a_position_ends_with_its_subscription_or_its_session() {
     rig.send(reader, &unsubscribe(2, FIRST));
     rig.append("t/a", 2..3);
     assert_eq!(rig.received(reader), ["UNSUBACK #2 0x00"]);
-    assert!(rig.store().readers_of("r").is_empty());
+    assert!(rig.store().consumers().readers_of("r").is_empty());
     rig.send(reader, &subscribe(1, FIRST, AtLeastOnce));
     assert_eq!(rig.consume(reader), [0, 1, 2]);
     rig.lose(reader);
     assert_eq!(rig.store().is_subscriber_connected("r", FIRST), Some(false));
     rig.wait(4_000_000);
     rig.expire();
-    assert!(rig.store().readers_of("r").is_empty() && rig.engine.counters().stream_readers == 0);
+    assert!(
+        rig.store().consumers().readers_of("r").is_empty()
+            && rig.engine.counters().stream_readers == 0
+    );
 }
 
 #[test]

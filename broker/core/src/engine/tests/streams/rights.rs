@@ -39,7 +39,7 @@ fn a_right_that_is_taken_away_stops_a_running_replay() {
                 rig.set_rules(rules);
                 assert_eq!(rig.consume(reader), [0, 1]);
                 assert_eq!(rig.engine.counters().stream_readers, 0);
-                assert!(rig.store().readers_of("r").is_empty());
+                assert!(rig.store().consumers().readers_of("r").is_empty());
             }
         }
     }
