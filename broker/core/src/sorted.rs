@@ -72,8 +72,9 @@ impl<T: Clone, const CHUNK: usize> Sorted<T, CHUNK> {
         chunk.insert(at, item);
         self.len += 1;
         if chunk.len() >= CHUNK {
-            let halves = [chunk.drain(..CHUNK / 2).collect(), chunk.drain(..).collect()];
-            self.chunks.splice(number..=number, halves.map(Arc::new));
+            let lengths = [CHUNK / 2, chunk.len() - CHUNK / 2];
+            let halves = lengths.map(|length| Arc::new(chunk.drain(..length).collect()));
+            self.chunks.splice(number..=number, halves);
         }
         None
     }
