@@ -215,6 +215,9 @@ fn has_record(realm: Option<&str>, request: &AuthRequest, name: &Arc<str>) -> bo
 pub(super) fn without_token(username: &str) -> &str {
     if username.contains("eyJ") && username.matches('.').count() >= 2 {
         "(token)"
+    } else if let Some(at) = username.find('?').filter(|at| username[*at..].contains('=')) {
+        // Devices for AWS's custom authorizers send their token as a query parameter.
+        &username[..=at]
     } else {
         username
     }
