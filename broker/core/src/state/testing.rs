@@ -224,9 +224,9 @@ impl Machine {
 
 /// How often something looks at a record.
 pub(super) fn looks<T>(action: impl FnOnce() -> T) -> usize {
-    table::LOOKS.set(0);
+    sessions::table::LOOKS.set(0);
     action();
-    table::LOOKS.get()
+    sessions::table::LOOKS.get()
 }
 
 fn open_policy() -> Policy {

@@ -167,7 +167,7 @@ fn a_durable_client_that_is_back_from_an_unreachable_broker_leaves_no_will() {
     {
         let (mut leader, watcher) = watched(Rig::durable());
         leader.peer(2).connect(Connect { will: Some(will("will/a", 0)), ..returning("a") });
-        leader.store().set_unreachable(NodeId(2), is_unreachable);
+        leader.store().sessions().set_unreachable(NodeId(2), is_unreachable);
         let a = leader.open();
         leader.send(a, &Packet::Connect(back));
         lose_node_2(&mut leader);

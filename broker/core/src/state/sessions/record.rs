@@ -88,7 +88,7 @@ pub(in crate::state) struct SessionRecord {
     /// Messages, with gaps filled by those that are done.
     pub(in crate::state) queue: Queue<Entry>,
     /// A search for expired messages finds none before this second; of this node alone.
-    pub(super) fresh_until: u32,
+    pub(in crate::state) fresh_until: u32,
     /// Number of the first one in the queue.
     pub(in crate::state) first_seq: u64,
     /// The last one that may have been sent on an earlier connection.
@@ -99,13 +99,13 @@ pub(in crate::state) struct SessionRecord {
     /// QoS 2 messages that the client has published and not released.
     pub(in crate::state) inbound: PacketIds,
     /// The log entry that told the client's worker of new messages last; of this node alone.
-    pub(super) told_at: u64,
+    pub(in crate::state) told_at: u64,
     /// Whether messages were lost since the queue was empty; of this node alone.
-    pub(super) is_dropping: bool,
+    pub(in crate::state) is_dropping: bool,
     /// Messages that found the queue full; of this node alone.
-    pub(super) dropped_full: u32,
+    pub(in crate::state) dropped_full: u32,
     /// Expired messages that made room; of this node alone.
-    pub(super) dropped_expired: u32,
+    pub(in crate::state) dropped_expired: u32,
 }
 
 /// Numbers that the messages on their way to a client may span: as many as there are Packet
