@@ -214,5 +214,8 @@ fn the_metrics_of_an_aws_sdk_are_not_part_of_the_user_name() {
 
 #[test]
 fn a_refused_username_is_logged_without_its_query_parameters() {
-    assert_eq!(["ann?token=t", "who?me"].map(super::without_token), ["ann?", "who?me"]);
+    assert_eq!(
+        ["ann?token=t", "who?me"].map(super::authentication::without_token),
+        ["ann?", "who?me"]
+    );
 }
