@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 /// The heading of the list of what no test shows.
-const NOT_SHOWN: &str = "Not shown yet";
+const NOT_SHOWN: &str = "Untested statements";
 
 /// Starts of lines that list ids without a table: those that don't bind this server.
-const LISTS: [&str; 2] = ["Client only: ", "Without object: "];
+const LISTS: [&str; 2] = ["Client only: ", "Not applicable: "];
 
 /// A statement of one version of MQTT; ids of two versions may be the same.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

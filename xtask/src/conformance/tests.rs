@@ -6,7 +6,7 @@ const GOOD: &str = "\
 ## MQTT 5.0
 
 Client only: MQTT-3.1.0-5, MQTT-3.1.0-4.
-Without object: MQTT-3.1.0-3 (as nothing needs it).
+Not applicable: MQTT-3.1.0-3 (as nothing needs it).
 
 | id | statement | module | test |
 |---|---|---|---|
@@ -20,7 +20,7 @@ Without object: MQTT-3.1.0-3 (as nothing needs it).
 | MQTT-3.1.0-1 | MQTT-3.1.0-1 |
 | MQTT-3.1.0-2 | MQTT-3.1.0-2 |
 
-## Not shown yet
+## Untested statements
 
 | id | version | state | why |
 |---|---|---|---|
