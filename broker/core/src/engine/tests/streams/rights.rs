@@ -134,7 +134,7 @@ fn hooks_see_the_inner_filter_and_the_real_topic_and_withhold_from_one_member_on
 fn a_deny_on_the_stream_prefix_refuses_the_subscription() {
     let mut rig = broker();
     rig.grant_replay(&[(AclType::SubscribePattern, "$stream/s/#", false)]);
-    let reader = rig.client("r");
+    let reader = rig.connect(ann(connect("r")));
     for filter in [FIRST, GROUP, "$stream/s"] {
         rig.send(reader, &subscribe(1, filter, AtLeastOnce));
         assert!(rig.received(reader)[0].starts_with("SUBACK #1 0x87"), "{filter}");
