@@ -111,7 +111,7 @@ pub struct RunArgs {
 /// `mqtt-operator local …`.
 #[derive(Debug, Subcommand)]
 pub enum LocalCommand {
-    /// Start what a folder of manifests describes, and follow its edits until Ctrl-C.
+    /// Start the clusters that manifests describe, and apply edits until Ctrl-C.
     Up(UpArgs),
     /// Print objects with their status, as kubectl get does.
     Get(GetArgs),
@@ -132,9 +132,9 @@ pub struct StateArgs {
 /// `mqtt-operator local up`.
 #[derive(Debug, Clone, ClapArgs)]
 pub struct UpArgs {
-    /// The folder with the manifests.
-    #[arg(short = 'f', long = "filename", value_name = "DIR")]
-    pub manifests: PathBuf,
+    /// A manifest file, a directory of manifests, or - for standard input. May be repeated.
+    #[arg(short = 'f', long = "filename", value_name = "PATH", required = true, num_args = 1..)]
+    pub manifests: Vec<PathBuf>,
     /// The state folder.
     #[command(flatten)]
     pub state: StateArgs,

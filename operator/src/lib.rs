@@ -9,6 +9,7 @@ mod error_chain;
 pub mod health;
 pub mod kubernetes;
 pub mod local;
+mod manifest_files;
 pub mod metrics;
 pub mod migrate;
 mod ordered_certificate;

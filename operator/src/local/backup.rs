@@ -8,8 +8,8 @@ use operator_api::{MqttBackup, MqttUser};
 use operator_core::backup::{Failure, Handover, Reason};
 use operator_core::user::SecretData;
 
-use super::manifest::{Folder, Identity, Kind, ManifestObject, Objects, scoped};
-use super::state::{StateDir, StateError, write_private};
+use super::manifest::{Folder, Identity, Inputs, Kind, ManifestObject, Objects, scoped};
+use super::state::{Session, StateDir, StateError, write_private};
 use super::store::Store;
 pub(crate) use super::store::read_secret;
 use crate::backup::archive::pack;
@@ -42,8 +42,9 @@ pub(crate) fn secret(
 ) -> Result<Option<SecretData>, Failure> {
     let state = StateDir::new(state)?;
     Ok(Store::new(&state).secret(namespace, name).or_else(|| {
-        let mut folder = Folder::new(Path::new(&state.session()?.manifests));
-        let objects = folder.read(&Objects::new(), jiff::Timestamp::now()).ok()?.objects;
+        let Session { inputs, manifests, .. } = state.session()?;
+        let inputs = inputs.or_else(|| Some(Inputs::open(&[manifests.into()]).ok()?.0))?;
+        let objects = Folder::new(inputs).read(&Objects::new(), jiff::Timestamp::now()).objects;
         match &objects.get(&identity(Kind::Secret, namespace, name))?.object {
             ManifestObject::Secret(secret) => Some(secret.1.clone()),
             _ => None,

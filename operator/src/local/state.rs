@@ -3,6 +3,7 @@
 //! ```text
 //! lock                         held by the running operator, with its process id
 //! session.json                 what it reads, what it refused, whether it has looked at everything once
+//! piped/manifests.yaml         the manifests from standard input
 //! objects/<namespace>/<kinds>/<name>.json    each object with its status
 //! secrets/<name>/<entry>       each Secret that was made, one file an entry
 //! clusters/<cluster>/          cluster.json (identity, ports), trust anchors, one configuration for each broker
@@ -20,7 +21,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::manifest::Complaint;
+use super::manifest::{Complaint, Inputs};
 
 const LOCK: &str = "lock";
 const SESSION: &str = "session.json";
@@ -60,8 +61,10 @@ pub(crate) enum StateError {
 pub(crate) struct Session {
     /// Its process id.
     pub(crate) pid: u32,
-    /// The folder that it reads.
+    /// The paths that it reads, for messages.
     pub(crate) manifests: String,
+    /// The same paths. Absent before 0.3.0, where `manifests` is one directory.
+    pub(crate) inputs: Option<Inputs>,
     /// Whether every object's status was looked at since it started.
     pub(crate) is_started: bool,
     /// What it refused, and notes.

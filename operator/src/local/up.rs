@@ -17,10 +17,10 @@ use super::cluster::{ClusterTask, Ending, Platform};
 use super::console::Console;
 use super::edits::{edits, statuses_of, without_statuses};
 use super::manifest::{
-    BELIEVED_AFTER, Complaint, Folder, Identity, Kind, ManifestObject, Objects, scoped,
+    BELIEVED_AFTER, Complaint, Folder, Identity, Inputs, Kind, ManifestObject, Objects, scoped,
 };
 use super::process;
-use super::state::{Session, StateDir};
+use super::state::{Session, StateDir, write_private};
 use super::store::Store;
 use super::watch::FolderWatch;
 use crate::args::UpArgs;
@@ -37,12 +37,7 @@ const LOOK_FOR_STOP: Duration = Duration::from_millis(100);
 /// # Errors
 /// The folder or the broker program can't be used, or the state folder is in use: in words, with what to change.
 pub(crate) async fn up(args: &UpArgs) -> anyhow::Result<()> {
-    let manifests = &args.manifests;
-    anyhow::ensure!(
-        manifests.is_dir(),
-        "{} is not a folder: -f takes the folder that holds the manifests",
-        manifests.display()
-    );
+    let (mut inputs, piped) = Inputs::open(&args.manifests)?;
     let client_address = ClientAddress::new(args.client_address).map_err(anyhow::Error::msg)?;
     let console = Console::new();
     let state = StateDir::new(&args.state.state)?;
@@ -54,7 +49,14 @@ pub(crate) async fn up(args: &UpArgs) -> anyhow::Result<()> {
     if let Some(listen) = args.http_listen {
         tokio::spawn(health::serve(listen, metrics.clone(), readiness.clone()));
     }
-    let shown = std::path::absolute(manifests)?.display().to_string();
+    let copy = state.path("piped/manifests.yaml");
+    if piped.is_empty() {
+        let _ = std::fs::remove_file(copy);
+    } else {
+        write_private(&copy, piped.join("\n---\n").as_bytes())?;
+        inputs.piped = Some(copy);
+    }
+    let shown = crate::manifest_files::display(&inputs.paths());
     let text = format!("manifests {shown}, state {state}, broker {version}");
     console.step("local up", &text);
     let store = Store::new(&state);
@@ -69,8 +71,9 @@ pub(crate) async fn up(args: &UpArgs) -> anyhow::Result<()> {
         client_address,
         metrics,
         manifests: shown,
+        inputs: inputs.clone(),
     };
-    let mut folder = Folder::new(manifests);
+    let mut folder = Folder::new(inputs);
     if lock.manifests_before.as_ref() == Some(&platform.manifests) {
         folder = folder.read_before();
     }
@@ -106,8 +109,6 @@ struct Up {
     folder: Folder,
     objects: Objects,
     complaints: Vec<Complaint>,
-    /// What could not be read, told once.
-    trouble: String,
     tasks: JoinSet<Identity>,
     clusters: HashMap<Identity, Running>,
     started: (mpsc::Sender<()>, mpsc::Receiver<()>),
@@ -137,7 +138,6 @@ impl Up {
             folder,
             objects: without_statuses(objects),
             complaints: Vec::new(),
-            trouble: String::new(),
             tasks: JoinSet::new(),
             clusters: HashMap::new(),
             started: mpsc::channel(WISHES_MAX),
@@ -147,6 +147,8 @@ impl Up {
             session: Session {
                 pid: std::process::id(),
                 manifests: platform.manifests.clone(),
+                // JSON cannot hold a path that is not UTF-8.
+                inputs: Some(platform.inputs.clone()).filter(|it| serde_json::to_vec(it).is_ok()),
                 ..Session::default()
             },
             statuses,
@@ -159,20 +161,7 @@ impl Up {
     /// Reads the folder and tells the tasks what changed.
     fn read(&mut self) {
         let noticed = Instant::now();
-        let reading = match self.folder.read(&self.objects, Timestamp::now()) {
-            Ok(reading) => {
-                self.trouble.clear();
-                reading
-            }
-            Err(error) => {
-                let text = format!("{} can't be read: {error}", self.folder.path().display());
-                if self.trouble != text {
-                    self.platform.console.step("manifests", &text);
-                    self.trouble = text;
-                }
-                return;
-            }
-        };
+        let reading = self.folder.read(&self.objects, Timestamp::now());
         self.again_at = reading.is_doubtful.then(|| Instant::now() + BELIEVED_AFTER.unsigned_abs());
         for complaint in &reading.complaints {
             if !self.complaints.contains(complaint) {
@@ -345,7 +334,7 @@ impl Up {
     async fn run(&mut self, readiness: Readiness) -> anyhow::Result<()> {
         let mut interrupt = signal(SignalKind::interrupt())?;
         let mut terminate = signal(SignalKind::terminate())?;
-        let mut watch = FolderWatch::new(self.folder.path());
+        let mut watch = FolderWatch::new(self.platform.inputs.paths());
         // Only now: brokers start, and no signal or edit may be missed.
         self.read();
         let mut look = tokio::time::interval(LOOK_FOR_STOP);

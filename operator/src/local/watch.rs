@@ -4,7 +4,7 @@
 //! file systems, behind symbolic links, and in a folder that has replaced the watched one.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
 use notify::{RecommendedWatcher, RecursiveMode, Watcher as _};
@@ -21,10 +21,10 @@ const LOOK: Duration = Duration::from_secs(2);
 /// Path, modification time and size of each file.
 type Listing = BTreeSet<(PathBuf, Option<SystemTime>, u64)>;
 
-/// Watches one folder.
+/// Watches files and directories.
 #[derive(Debug)]
 pub(crate) struct FolderWatch {
-    folder: PathBuf,
+    paths: Vec<PathBuf>,
     told: mpsc::Receiver<()>,
     /// A change was noticed and its neighbours are waited for.
     is_settling: bool,
@@ -36,27 +36,41 @@ pub(crate) struct FolderWatch {
 }
 
 impl FolderWatch {
-    pub(crate) fn new(folder: &Path) -> Self {
+    pub(crate) fn new(paths: Vec<PathBuf>) -> Self {
         let (tell, told) = mpsc::channel(CHANGES_MAX);
+        let watched = paths.clone();
+        let is_watched = move |path: &PathBuf| {
+            path.ancestors().take(2).any(|it| watched.iter().any(|one| one == it))
+        };
         let watcher = notify::recommended_watcher(move |event: notify::Result<notify::Event>| {
-            let is_reading = event.is_ok_and(|event| event.kind.is_access());
-            if !is_reading {
+            let is_unrelated = event.is_ok_and(|event| {
+                event.kind.is_access()
+                    || !(event.need_rescan() || event.paths.iter().any(&is_watched))
+            });
+            if !is_unrelated {
                 // Full: a change is told already.
                 let _ = tell.try_send(());
             }
         });
-        let watcher = watcher.ok().and_then(|mut watcher| {
-            watcher.watch(folder, RecursiveMode::NonRecursive).ok()?;
-            Some(watcher)
-        });
-        if watcher.is_none() {
+        let (watcher, look_at) = (watcher.ok(), Instant::now() + LOOK);
+        let mut this =
+            Self { paths, told, is_settling: false, look_at, seen: Listing::new(), watcher };
+        if !this.subscribe() {
             tracing::warn!(
-                folder = %folder.display(),
-                "the system does not tell of changes in this folder; it is looked at every two seconds"
+                "file notifications are unavailable; polling manifests every two seconds"
             );
         }
-        let (folder, look_at) = (folder.to_owned(), Instant::now() + LOOK);
-        Self { folder, told, is_settling: false, look_at, seen: Listing::new(), watcher }
+        this
+    }
+
+    /// Returns whether all paths are watched. A file is watched through its directory, because editors
+    /// replace files.
+    fn subscribe(&mut self) -> bool {
+        let Some(watcher) = &mut self.watcher else { return false };
+        let directories =
+            self.paths.iter().map(|it| it.parent().filter(|_| !it.is_dir()).unwrap_or(it));
+        directories.filter(|it| watcher.watch(it, RecursiveMode::NonRecursive).is_err()).count()
+            == 0
     }
 
     /// Ends when the folder should be read again. Cancel-safe: a noticed change is not forgotten.
@@ -66,26 +80,24 @@ impl FolderWatch {
                 Some(()) = self.told.recv() => self.is_settling = true,
                 () = tokio::time::sleep_until(self.look_at) => {
                     self.look_at = Instant::now() + LOOK;
-                    self.is_settling = listing(&self.folder) != self.seen;
+                    self.is_settling = listing(&self.paths) != self.seen;
                 }
             }
         }
         tokio::time::sleep(SETTLE).await;
-        if let Some(watcher) = &mut self.watcher {
-            // The path may name another folder now. If it names none, a later look finds the new one.
-            let _ = watcher.watch(&self.folder, RecursiveMode::NonRecursive);
-        }
+        // A directory may have been replaced. If it is missing, polling finds its successor.
+        self.subscribe();
         while self.told.try_recv().is_ok() {}
-        self.seen = listing(&self.folder);
+        self.seen = listing(&self.paths);
         self.is_settling = false;
     }
 }
 
-fn listing(folder: &Path) -> Listing {
-    let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
-    let files = entries.filter_map(|entry| {
-        let file = std::fs::metadata(entry.path()).ok().filter(std::fs::Metadata::is_file)?;
-        Some((entry.path(), file.modified().ok(), file.len()))
+fn listing(paths: &[PathBuf]) -> Listing {
+    let entries = paths.iter().flat_map(std::fs::read_dir).flatten().flatten();
+    let files = entries.map(|entry| entry.path()).chain(paths.to_vec()).filter_map(|path| {
+        let file = path.metadata().ok().filter(std::fs::Metadata::is_file)?;
+        Some((path, file.modified().ok(), file.len()))
     });
     files.collect()
 }
@@ -98,7 +110,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_change_is_told_even_when_waiting_for_it_was_given_up() {
         let dir = tempfile::tempdir().unwrap();
-        let mut watch = FolderWatch::new(dir.path());
+        let mut watch = FolderWatch::new(vec![dir.path().into()]);
         std::fs::write(dir.path().join("a.yaml"), "x").unwrap();
         let deadline = tokio::time::Instant::now() + Duration::from_secs(30);
         while !watch.is_settling {
@@ -125,7 +137,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (project, folder) = (dir.path().join("project"), dir.path().join("project/manifests"));
         std::fs::create_dir_all(&folder).unwrap();
-        let mut watch = FolderWatch::new(&folder);
+        let mut watch = FolderWatch::new(vec![folder.clone()]);
         assert!(!notices_a_change(&mut watch).await, "nothing has changed");
         // The kernel reports nothing of a parent that moves.
         std::fs::rename(&project, dir.path().join("earlier")).unwrap();
@@ -134,5 +146,19 @@ mod tests {
         assert!(notices_a_change(&mut watch).await, "the new folder");
         std::fs::remove_file(folder.join("users.yaml")).unwrap();
         assert!(notices_a_change(&mut watch).await, "a deletion in it");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_file_is_followed_through_replacements_and_its_neighbours_are_ignored() {
+        let dir = tempfile::tempdir().unwrap();
+        let (file, draft) = (dir.path().join("a.yaml"), dir.path().join("b.yaml"));
+        let mut watch = FolderWatch::new(vec![file.clone()]);
+        std::fs::write(&draft, "").unwrap();
+        assert!(!notices_a_change(&mut watch).await);
+        for text in ["x", "xx", "xxx"] {
+            std::fs::write(&draft, text).unwrap();
+            std::fs::rename(&draft, &file).unwrap();
+            assert!(notices_a_change(&mut watch).await, "{text}");
+        }
     }
 }

@@ -69,10 +69,8 @@ type Objects = BTreeMap<[String; 3], Value>;
 /// Reads one cluster, with the objects of its namespace and those that name none.
 pub(super) fn read(sources: &[PathBuf], wanted: Option<&str>) -> Result<Manifests> {
     let mut objects = Objects::new();
-    for source in sources {
-        for path in files(source, is_manifest)? {
-            add(&path, &mut objects).with_context(|| format!("read {}", path.display()))?;
-        }
+    for path in crate::manifest_files::expand(sources)? {
+        add(&path, &mut objects).with_context(|| format!("read {}", path.display()))?;
     }
     let clusters = || objects.iter().filter(|([kind, ..], _)| kind == "MqttCluster");
     let full = |[_, namespace, name]: &[String; 3]| {
@@ -137,10 +135,6 @@ pub(super) fn files(source: &Path, wanted: fn(&str) -> bool) -> Result<Vec<PathB
     });
     paths.sort();
     Ok(paths)
-}
-
-fn is_manifest(name: &str) -> bool {
-    [".yaml", ".yml", ".json"].iter().any(|ending| name.ends_with(ending))
 }
 
 fn add(path: &Path, objects: &mut Objects) -> Result<()> {

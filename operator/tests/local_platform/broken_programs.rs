@@ -36,12 +36,3 @@ fn a_broker_that_does_not_stop_is_hurried_by_a_second_signal() {
     test_kit::signal("TERM", desk.operator_pid());
     assert_eq!(desk.ended(), Some(0));
 }
-
-#[test]
-fn a_folder_that_is_not_there_is_said() {
-    let desk = Desk::with_script("#!/bin/sh\n");
-    let output = desk.run("up", &["-f", "/nowhere/at/all"]);
-    assert!(!output.status.success());
-    let text = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(text.contains("/nowhere/at/all is not a folder"), "{text}");
-}

@@ -6,10 +6,11 @@ use broker_policy::records::Digest;
 use crate::pipelines::apply;
 use crate::support::Desk;
 
-const FIELDS: &str = "topics: [fleet/+/telemetry/flow], limits: {timeout: 120s, fuel: 100000}";
+pub(super) const FIELDS: &str =
+    "topics: [fleet/+/telemetry/flow], limits: {timeout: 120s, fuel: 100000}";
 
 /// A module that refuses every message with `reason`. `padding` makes it larger.
-fn refusing(reason: &str, padding: usize) -> Vec<u8> {
+pub(super) fn refusing(reason: &str, padding: usize) -> Vec<u8> {
     let (length, padding) = (reason.len(), "a".repeat(padding));
     let source = format!(
         r#"(module (import "dunlin" "write" (func $write (param i32 i32 i32)))
@@ -21,7 +22,7 @@ fn refusing(reason: &str, padding: usize) -> Vec<u8> {
     wat::parse_str(source).unwrap()
 }
 
-fn until_refused(desk: &Desk, reason: &str) {
+pub(super) fn until_refused(desk: &Desk, reason: &str) {
     desk.until(reason, || {
         let sent = desk.ctl("publish -u pump-17 fleet/pump-17/telemetry/flow 1").output().unwrap();
         String::from_utf8_lossy(&sent.stderr).contains(&format!("extension filter: {reason}"))

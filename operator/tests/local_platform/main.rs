@@ -10,6 +10,7 @@ mod capacity;
 mod enrolment;
 mod expiry;
 mod extensions;
+mod inputs;
 mod inspection;
 mod lifecycle;
 mod lost;

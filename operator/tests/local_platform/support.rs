@@ -120,7 +120,7 @@ impl Desk {
         self.start(command, Path::new("m"));
     }
 
-    fn start(&mut self, mut command: Command, manifests: &Path) {
+    pub(crate) fn start(&mut self, mut command: Command, manifests: &Path) {
         command.arg("-f").arg(manifests).arg("--broker-binary").arg(&self.broker);
         command.arg(format!("--listener-port-base={}", test_kit::free_ports(8)));
         let up = Process::logged(&mut command, &self.dir.path().join("out")).unwrap();

@@ -2,9 +2,9 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::PathBuf;
 
-use anyhow::{Context as _, Error, Result, anyhow, bail};
+use anyhow::{Context as _, Error, Result, anyhow, bail, ensure};
 use broker_config::{ExtensionSpec, text};
 use broker_extension::{ExtensionRecord, Hooks, ModuleFacts};
 use k8s_openapi::api::core::v1::Secret;
@@ -17,6 +17,7 @@ use serde_json::Value;
 
 use crate::ctl::files;
 use crate::ctl::messages::read_file;
+use crate::manifest_files;
 
 pub(super) struct Source {
     /// It has `file` if the module is one.
@@ -25,14 +26,23 @@ pub(super) struct Source {
 }
 
 impl Source {
-    /// The named extension of the file, or its only one.
-    pub(super) fn read(path: &Path, name: Option<&str>) -> Result<Self> {
-        let text = text::decode(read_file(path)?);
-        let source = match files::is_toml(path) {
-            true => Self::of_table(&text, name),
-            false => Self::of_manifest(&text, name, path.parent().unwrap_or(path)),
-        };
-        source.with_context(|| path.display().to_string())
+    /// The named extension of the files and directories, or their only one.
+    pub(super) fn read(values: &[PathBuf], name: Option<&str>) -> Result<Self> {
+        let (paths, mut extensions, mut others) = (manifest_files::expand(values)?, vec![], vec![]);
+        for path in &paths {
+            let (text, shown) = (text::decode(read_file(path)?), path.display().to_string());
+            if files::is_toml(path) {
+                ensure!(paths.len() == 1, "{shown}: a .toml file must be the only value of --file");
+                return Self::of_table(&text, name).context(shown);
+            }
+            for object in files::objects(&text).context(shown)? {
+                match object["kind"] == "MqttExtension" {
+                    true => extensions.push((object, path.with_file_name(""))),
+                    false => others.push(object),
+                }
+            }
+        }
+        Self::of_manifest(&extensions, &others, name).context(manifest_files::display(values))
     }
 
     fn of_table(text: &str, name: Option<&str>) -> Result<Self> {
@@ -46,16 +56,15 @@ impl Source {
         Ok(Self { spec, secrets })
     }
 
-    fn of_manifest(text: &str, name: Option<&str>, folder: &Path) -> Result<Self> {
-        let (extensions, others): (Vec<_>, Vec<_>) =
-            files::objects(text)?.into_iter().partition(|object| object["kind"] == "MqttExtension");
-        let object = choose(&extensions, name, name_of, "MqttExtension")?;
+    /// Each extension comes with the directory of its manifest.
+    fn of_manifest(all: &[(Value, PathBuf)], others: &[Value], name: Option<&str>) -> Result<Self> {
+        let (object, folder) = choose(all, name, |it| name_of(&it.0), "MqttExtension")?;
         let admitted = Admission::of::<MqttExtension>().admit::<MqttExtension>(object, None);
         let mut object = admitted.map_err(|refusals| {
             anyhow!("{}", Vec::from_iter(refusals.iter().map(ToString::to_string)).join("\n"))
         })?;
         let secrets = match &object.spec.secret_ref {
-            Some(at) => secret(&others, &at.name)?,
+            Some(at) => secret(others, &at.name)?,
             None => BTreeMap::new(),
         };
         // The operator's own checks run up to its order of the module, which a trial doesn't fetch.

@@ -27,9 +27,9 @@ pub(in crate::ctl) struct TestArgs {
     /// The .wasm file [default: the file that --file names].
     #[arg(required_unless_present = "file")]
     module: Option<PathBuf>,
-    /// Take topics, settings, secrets, grants and limits from this manifest, or from a broker's .toml file. Without one, everything is granted.
+    /// Take topics, settings, secrets, grants and limits from a manifest file or directory, or from a broker's .toml file. May be repeated. Without one, everything is granted.
     #[arg(short, long)]
-    file: Option<PathBuf>,
+    file: Vec<PathBuf>,
     /// Which extension, if the file has several.
     #[arg(long, requires = "file")]
     name: Option<String>,
@@ -59,12 +59,12 @@ fn hook(name: &str) -> Result<Hook, String> {
 
 /// Prints what the module does. A failure of the module is an error, after its log is printed.
 pub(super) fn test(args: &TestArgs, is_json: bool) -> Result<bool> {
-    let files = [&args.module, &args.file, &args.sample.payload_file].into_iter().flatten();
+    let files = [&args.module, &args.sample.payload_file].into_iter().flatten().chain(&args.file);
     let stdin = files.filter(|path| path.as_os_str() == "-");
     ensure!(stdin.count() <= 1, "standard input can be read only once: name a file");
     let answers = answers(&args.http)?;
-    let source = match &args.file {
-        Some(file) => Source::read(file, args.name.as_deref())?,
+    let source = match args.file.first() {
+        Some(_) => Source::read(&args.file, args.name.as_deref())?,
         None => Source { spec: granting_all(&answers), secrets: BTreeMap::new() },
     };
     let path = args.module.as_ref().or(source.spec.file.as_ref());
@@ -73,8 +73,10 @@ pub(super) fn test(args: &TestArgs, is_json: bool) -> Result<bool> {
         .map_err(|error| anyhow::anyhow!("{error:#}: build the module, or give its path"))?;
     let loaded = broker_wasm::load(&module).map_err(Error::msg);
     let program = loaded.with_context(|| path.display().to_string())?;
-    if let Some(file) = &args.file {
-        source.check(&module, program.hooks()).with_context(|| file.display().to_string())?;
+    if !args.file.is_empty() {
+        source
+            .check(&module, program.hooks())
+            .context(crate::manifest_files::display(&args.file))?;
     }
     let Source { mut spec, mut secrets } = source;
     spec.settings.extend(args.setting.iter().cloned());
@@ -85,7 +87,7 @@ pub(super) fn test(args: &TestArgs, is_json: bool) -> Result<bool> {
     let now_ms = Timestamp::now().as_millisecond().unsigned_abs();
     let trial = Trial { program, now_ms, secrets, retained, answers, sample };
     let outcome = trial.run(spec.clone())?;
-    let needs = match (&args.file, &outcome.ending.answer) {
+    let needs = match (args.file.first(), &outcome.ending.answer) {
         (None, Ok(_)) => Some(trial.needs(&spec, &outcome)?),
         _ => None,
     };

@@ -15,6 +15,7 @@ use crate::ctl::messages::read_file;
 use crate::ctl::platform::Kind;
 use crate::ctl::session::Session;
 use crate::ctl::{files, schema};
+use crate::manifest_files;
 
 #[derive(Debug, clap::Args)]
 #[group(required = true, multiple = true)]
@@ -22,9 +23,9 @@ pub(super) struct SourceArgs {
     /// The MqttRule, or with --file one of the file's rules.
     #[arg(value_name = "RULE")]
     name: Option<String>,
-    /// Read the rule from manifests, or from a broker's .toml file; - for standard input.
+    /// Read the rule from a manifest file or directory, or from a broker's .toml file; - for standard input. May be repeated.
     #[arg(short, long)]
-    file: Option<PathBuf>,
+    file: Vec<PathBuf>,
     /// Run this query, without actions.
     #[arg(long, conflicts_with_all = ["name", "file"], allow_hyphen_values = true)]
     sql: Option<String>,
@@ -48,9 +49,16 @@ impl SourceArgs {
                 schemas: schema::Source::default(),
             }));
         }
-        let Some(path) = &self.file else { return Ok(None) };
-        let source = self.parse(path, &read_file(path)?);
-        source.map(Some).with_context(|| path.display().to_string())
+        if self.file.is_empty() {
+            return Ok(None);
+        }
+        let (mut rules, mut sinks, mut texts) = (Vec::new(), Vec::new(), Vec::new());
+        for path in manifest_files::expand(&self.file)? {
+            let text = parse(&path, &read_file(&path)?, &mut rules, &mut sinks);
+            texts.push((path.clone(), text.with_context(|| path.display().to_string())?));
+        }
+        let rule = self.choose(rules).with_context(|| manifest_files::display(&self.file))?;
+        Ok(Some(Source { rule, sinks, schemas: schema::Source::of_texts(texts)? }))
     }
 
     pub(super) async fn applied(&self, session: &Session) -> Result<Source> {
@@ -70,25 +78,36 @@ impl SourceArgs {
         Ok(Source { rule, sinks: sinks.iter().map(sink_spec).collect(), schemas })
     }
 
-    fn parse(&self, path: &Path, bytes: &[u8]) -> Result<Source> {
-        let text = str::from_utf8(bytes).context("the file is not UTF-8")?;
-        let text = text.trim_start_matches('\u{feff}');
-        let (mut rules, sinks) = if files::is_toml(path) {
-            let config = files::tables(text)?;
-            (config.rules, config.sinks)
-        } else {
-            let objects = files::objects(text)?;
-            (specs(&objects, rule_spec)?, specs(&objects, sink_spec)?)
-        };
+    fn choose(&self, mut rules: Vec<RuleSpec>) -> Result<RuleSpec> {
         ensure!(!rules.is_empty(), "the file has no MqttRule and no [[rule]]");
         let names = rules.iter().map(|rule| &*rule.name).collect::<Vec<_>>().join(", ");
         rules.retain(|rule| self.name.as_ref().is_none_or(|name| *name == rule.name));
         let Ok([rule]) = <[_; 1]>::try_from(rules) else {
             bail!("name one of the file's rules: {names}")
         };
-        let schemas = schema::Source::of_texts(vec![(path.to_owned(), text.to_owned())])?;
-        Ok(Source { rule, sinks, schemas })
+        Ok(rule)
     }
+}
+
+/// Adds a file's rules and sinks to the lists, and returns its text.
+fn parse(
+    path: &Path,
+    bytes: &[u8],
+    rules: &mut Vec<RuleSpec>,
+    sinks: &mut Vec<SinkSpec>,
+) -> Result<String> {
+    let text = str::from_utf8(bytes).context("the file is not UTF-8")?;
+    let text = text.trim_start_matches('\u{feff}');
+    if files::is_toml(path) {
+        let config = files::tables(text)?;
+        rules.extend(config.rules);
+        sinks.extend(config.sinks);
+    } else {
+        let objects = files::objects(text)?;
+        rules.extend(specs(&objects, rule_spec)?);
+        sinks.extend(specs(&objects, sink_spec)?);
+    }
+    Ok(text.to_owned())
 }
 
 /// The objects of one kind. They are checked as the API server checks them.

@@ -1,7 +1,7 @@
 //! The schemas of a trial: from files, or from the cluster.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Error, Result, anyhow, ensure};
@@ -19,6 +19,7 @@ use super::report;
 use crate::ctl::files;
 use crate::ctl::messages::read_file;
 use crate::ctl::session::Session;
+use crate::manifest_files;
 
 const KIND: &str = "MqttSchema";
 
@@ -36,11 +37,9 @@ impl Source {
     /// Reads files and folders. A ConfigMap may also be in a manifest beside a given file.
     pub(super) fn read(paths: &[PathBuf]) -> Result<Self> {
         let mut given = Vec::new();
-        for path in paths {
-            for file in if path.is_dir() { manifests_in(path) } else { vec![path.clone()] } {
-                let text = text::decode(read_file(&file)?);
-                given.push((file, text));
-            }
+        for file in manifest_files::expand(paths)? {
+            let text = text::decode(read_file(&file)?);
+            given.push((file, text));
         }
         Self::of_texts(given)
     }
@@ -62,7 +61,7 @@ impl Source {
         let beside = given.iter().filter(|(path, _)| !schemas.is_empty() && path.is_file());
         let mut folders: Vec<_> = beside.filter_map(|(path, _)| path.parent()).collect();
         folders.dedup();
-        for path in folders.into_iter().flat_map(manifests_in) {
+        for path in folders.into_iter().flat_map(manifest_files::in_directory).flatten() {
             // The user has not named these files, so their faults are not this command's.
             let text = text::decode(read_file(&path).unwrap_or_default());
             if text.contains("ConfigMap") && given.iter().all(|(_, given)| *given != text) {
@@ -219,16 +218,4 @@ fn text_of<'a>(spec: &'a SchemaSpec, error: &SchemaError) -> Option<&'a str> {
         }
         _ => None,
     }
-}
-
-fn manifests_in(folder: &Path) -> Vec<PathBuf> {
-    let is_manifest = |path: &PathBuf| {
-        path.extension().is_some_and(|end| ["yaml", "yml", "json"].iter().any(|it| end == *it))
-    };
-    // The parent of a bare file name is empty.
-    let entries = std::fs::read_dir(Path::new(".").join(folder)).into_iter().flatten().flatten();
-    let mut files: Vec<_> =
-        entries.map(|it| folder.join(it.file_name())).filter(is_manifest).collect();
-    files.sort();
-    files
 }

@@ -135,7 +135,7 @@ impl Worker {
         Self {
             scope,
             key,
-            modules: Modules::new(Arc::clone(&wake), None),
+            modules: Modules::new(Arc::clone(&wake)),
             wake,
             permits,
             credentials: AllCredentials::default(),

@@ -3,6 +3,7 @@
 use operator_core::cluster::ValidatedCluster;
 use operator_core::kinds::{Find, Wanted};
 use operator_core::news::{Said, news};
+use operator_core::policy::SOURCE_ANNOTATION;
 
 use super::super::manifest::{Identity, Kind};
 use super::{ClusterTask, Edit, now};
@@ -13,6 +14,12 @@ impl ClusterTask {
         let name = cluster.names.integration_secret();
         let folder = self.platform.store.secret_dir(&self.namespace, &name);
         let desired = &self.desired;
+        let extensions = desired.integrations.iter().filter(|it| it.kind() == "MqttExtension");
+        let directories = extensions.filter_map(|it| {
+            let manifest = it.metadata().annotations.as_ref()?.get(SOURCE_ANNOTATION)?;
+            Some((it.name().to_owned(), self.platform.inputs.directory_of(manifest)))
+        });
+        self.modules.directories = directories.collect();
         let secret = |name: &str| desired.secrets.get(name).map(|secret| secret.1.clone());
         let config_map = |name: &str| desired.config_maps.get(name).map(|map| map.1.clone());
         let mut wanted = self.modules.follow(self.rights.driver().stock(), |module| {

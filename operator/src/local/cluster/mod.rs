@@ -41,7 +41,7 @@ use self::record::ClusterRecord;
 use self::rights::Rights;
 use super::address::ClientAddress;
 use super::console::Console;
-use super::manifest::scoped;
+use super::manifest::{Inputs, scoped};
 use super::process::Exited;
 use super::state::StateDir;
 use super::store::Store;
@@ -80,6 +80,7 @@ pub(crate) struct Platform {
     pub(crate) metrics: Metrics,
     /// The folder of manifests, as it is told to people.
     pub(crate) manifests: String,
+    pub(crate) inputs: Inputs,
 }
 
 /// How a cluster's task ends.
@@ -159,7 +160,7 @@ impl ClusterTask {
         let namespace = desired.cluster.namespace().unwrap_or_default();
         let scoped_name = scoped(&namespace, &desired.cluster.name_any());
         Self {
-            modules: Modules::new(Arc::default(), Some(PathBuf::from(&platform.manifests))),
+            modules: Modules::new(Arc::default()),
             platform,
             wishes,
             ending,

@@ -73,7 +73,7 @@ impl Summary<'_> {
         }
         let _ = write!(
             text,
-            "\nSave a change below {} and it is enforced; Ctrl-C stops the brokers.",
+            "\nSave a change in {} and it is enforced; Ctrl-C stops the brokers.",
             self.manifests
         );
         text

@@ -1,29 +1,30 @@
 //! The folder of manifests: read again when something changed, and only what changed. IO: reads files.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use jiff::Timestamp;
 
-use super::Complaint;
 use super::anchors::Anchors;
 use super::document::{self, Outcome};
 use super::object::{Identity, Kind, ManifestObject, Objects, Stored};
 use super::patience::Patience;
-use super::{list, split};
+use super::{Complaint, Inputs, list, split};
 
-/// Endings of files that are read.
-const ENDINGS: [&str; 3] = ["yaml", "yml", "json"];
 /// Largest file that is read, in bytes: 100,000 users of 300 bytes.
-const FILE_BYTES_MAX: u64 = 64 * 1024 * 1024;
+pub(super) const FILE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
 /// A folder of manifests and what was read of it before.
 #[derive(Debug)]
 pub(crate) struct Folder {
-    path: PathBuf,
+    inputs: Inputs,
+    /// The directories that could not be listed. Their objects stay.
+    unreadable: BTreeMap<PathBuf, std::io::Error>,
     files: BTreeMap<String, File>,
+    /// The names of all files that this process has seen.
+    listed: HashSet<String>,
     /// Objects that are in no file any more.
     missing: Patience<Identity>,
     /// Files that end in the middle of a line, as those do that are being written.
@@ -62,10 +63,12 @@ pub(crate) struct Reading {
 }
 
 impl Folder {
-    pub(crate) fn new(path: &Path) -> Self {
+    pub(crate) fn new(inputs: Inputs) -> Self {
         Self {
-            path: path.to_owned(),
+            inputs,
+            unreadable: BTreeMap::new(),
             files: BTreeMap::new(),
+            listed: HashSet::new(),
             missing: Patience::new(),
             cut: Patience::new(),
             is_read: false,
@@ -78,56 +81,38 @@ impl Folder {
         Self { was_read: true, ..self }
     }
 
-    pub(crate) fn path(&self) -> &Path {
-        &self.path
-    }
-
-    /// Reads the folder; `before` is what is in force.
-    ///
-    /// # Errors
-    /// The folder itself can't be listed.
-    pub(crate) fn read(&mut self, before: &Objects, now: Timestamp) -> std::io::Result<Reading> {
-        let names = self.list()?;
-        self.files.retain(|name, _| names.contains(name));
-        self.cut.keep(|name| names.contains(name));
-        for name in names {
-            self.refresh(&name, before, now);
+    /// Reads the manifests. `before` holds the applied objects.
+    pub(crate) fn read(&mut self, before: &Objects, now: Timestamp) -> Reading {
+        let (paths, unreadable) = self.inputs.list();
+        self.unreadable = unreadable;
+        self.files.retain(|name, _| paths.contains_key(name));
+        self.cut.keep(|name| paths.contains_key(name));
+        for (name, path) in &paths {
+            self.refresh(name, path, before, now);
         }
+        self.listed.extend(paths.into_keys());
         let reading = self.assemble(before, now);
         self.is_read = true;
-        Ok(reading)
+        reading
     }
 
-    fn list(&self) -> std::io::Result<Vec<String>> {
-        let mut names = Vec::new();
-        for entry in std::fs::read_dir(&self.path)? {
-            let entry = entry?;
-            let Ok(name) = entry.file_name().into_string() else { continue };
-            let ending = Path::new(&name).extension().and_then(|ending| ending.to_str());
-            let is_manifest = ending.is_some_and(|ending| ENDINGS.contains(&ending));
-            if is_manifest && !name.starts_with('.') && is_to_be_read(&entry) {
-                names.push(name);
-            }
-        }
-        names.sort();
-        Ok(names)
-    }
-
-    fn refresh(&mut self, name: &str, before: &Objects, now: Timestamp) {
-        let path = self.path.join(name);
-        let metadata = std::fs::metadata(&path).ok();
+    fn refresh(&mut self, name: &str, path: &Path, before: &Objects, now: Timestamp) {
+        let metadata = std::fs::metadata(path).ok();
         let stamp = metadata.and_then(|meta| Some((meta.modified().ok()?, meta.len())));
         let known = self.files.get(name);
         if known.is_some_and(|file| file.stamp.is_some() && file.stamp == stamp) {
             return;
         }
         let is_too_large = stamp.is_some_and(|(_, bytes)| bytes > FILE_BYTES_MAX);
-        let text = match std::fs::read_to_string(&path) {
+        let text = match std::fs::read_to_string(path) {
             _ if is_too_large => Err(format!("it has more than {FILE_BYTES_MAX} bytes: split it")),
             Ok(text) => Ok(text),
             Err(error) => Err(format!("it can't be read: {error}")),
         };
-        let is_cut = text.as_ref().is_ok_and(|text| !text.ends_with('\n'));
+        // Some editors remove a file before they write its replacement.
+        let is_cut = text
+            .as_ref()
+            .map_or_else(|_| path.symlink_metadata().is_err(), |text| !text.ends_with('\n'));
         let is_known = known.is_some_and(|file| file.problem.is_none());
         let name = name.to_owned();
         if is_cut && is_known && self.cut.waits(&name, now) {
@@ -208,6 +193,11 @@ impl Folder {
     fn assemble(&mut self, before: &Objects, now: Timestamp) -> Reading {
         let mut reading =
             Reading { objects: Objects::new(), complaints: Vec::new(), is_doubtful: false };
+        for (directory, error) in &self.unreadable {
+            let (name, problem) =
+                (directory.to_string_lossy(), format!("it can't be read: {error}"));
+            reading.complaints.push(complaint(&name, None, None, "", &problem, true));
+        }
         let mut kept_files: Vec<String> = Vec::new();
         for (name, file) in &mut self.files {
             if let Some(problem) = &file.problem {
@@ -228,7 +218,7 @@ impl Folder {
             if reading.objects.contains_key(identity) {
                 continue;
             }
-            let is_kept = kept_files.contains(&stored.source);
+            let is_kept = self.is_broken(&stored.source, &kept_files);
             let may_wait =
                 self.is_read || self.was_read && has_cluster(&reading.objects, identity, stored);
             if is_kept || may_wait && self.missing.waits(identity, now) {
@@ -237,6 +227,18 @@ impl Folder {
         }
         reading.is_doubtful = self.missing.is_waiting() || self.cut.is_waiting();
         reading
+    }
+
+    /// Whether an object's manifest is unreadable, so that its absence is not a deletion.
+    fn is_broken(&self, source: &str, broken_files: &[String]) -> bool {
+        if self.files.contains_key(source) {
+            return broken_files.iter().any(|name| name == source);
+        }
+        // A restart with other `-f` values may have changed the directory part of the name.
+        let is_namesake =
+            |name: &String| Path::new(name).file_name() == Path::new(source).file_name();
+        self.unreadable.contains_key(&self.inputs.directory_of(source))
+            || !self.listed.contains(source) && broken_files.iter().any(is_namesake)
     }
 }
 
@@ -249,14 +251,6 @@ fn has_cluster(objects: &Objects, identity: &Identity, stored: &Stored) -> bool 
     };
     let (namespace, name) = (identity.namespace.clone(), cluster.to_owned());
     objects.contains_key(&Identity { kind: Kind::Cluster, namespace, name })
-}
-
-/// Files, and links that lead nowhere now: a disk that is away for a moment deletes no user and no password.
-fn is_to_be_read(entry: &std::fs::DirEntry) -> bool {
-    match std::fs::metadata(entry.path()) {
-        Ok(found) => found.is_file(),
-        Err(_) => entry.file_type().is_ok_and(|kind| kind.is_symlink()),
-    }
 }
 
 /// Takes one document in. `false`: which object it was meant to be can't be told, so all of its file's must be kept.

@@ -5,19 +5,24 @@ use std::path::Path;
 use jiff::Timestamp;
 
 use super::folder::Reading;
-use super::{Folder, Identity, Kind, Objects};
+use super::{Folder, Identity, Inputs, Kind, Objects};
 
 const CLUSTER: &str = "apiVersion: mqtt.dunlin.io/v1alpha1\nkind: MqttCluster\nmetadata: {name: fleet}\nspec: {version: 0.1.0}\n";
 
-fn user(name: &str, extra: &str) -> String {
+pub(super) fn user(name: &str, extra: &str) -> String {
     format!(
         "apiVersion: mqtt.dunlin.io/v1alpha1\nkind: MqttUser\nmetadata: {{name: {name}}}\nspec:\n  clusterRef: {{name: fleet}}\n{extra}"
     )
 }
 
-struct Desk {
-    dir: tempfile::TempDir,
-    folder: Folder,
+/// Reads these values of `-f`, which are relative to `root`.
+pub(super) fn reader(root: &Path, values: &[&str]) -> Folder {
+    Folder::new(Inputs::open(&Vec::from_iter(values.iter().map(|it| root.join(it)))).unwrap().0)
+}
+
+pub(super) struct Desk {
+    pub(super) dir: tempfile::TempDir,
+    pub(super) folder: Folder,
     objects: Objects,
     writes: u64,
     /// The time, in milliseconds.
@@ -25,36 +30,37 @@ struct Desk {
 }
 
 impl Desk {
-    fn new(files: &[(&str, &str)]) -> Self {
+    pub(super) fn new(files: &[(&str, &str)]) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let folder = Folder::new(dir.path());
+        let folder = reader(dir.path(), &["."]);
         let mut desk = Self { dir, folder, objects: Objects::new(), writes: 0, now: 1_000_000 };
         files.iter().for_each(|(name, text)| desk.write(name, text));
         desk
     }
 
     /// Writes a file, with another time stamp each time.
-    fn write(&mut self, name: &str, text: &str) {
+    pub(super) fn write(&mut self, name: &str, text: &str) {
         self.writes += 1;
         let path = self.dir.path().join(name);
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
         std::fs::write(&path, text).unwrap();
         let time = std::time::UNIX_EPOCH + std::time::Duration::from_secs(self.writes);
         std::fs::File::options().write(true).open(&path).unwrap().set_modified(time).unwrap();
     }
 
-    fn remove(&self, name: &str) {
+    pub(super) fn remove(&self, name: &str) {
         std::fs::remove_file(Path::new(self.dir.path()).join(name)).unwrap();
     }
 
-    fn read(&mut self) -> Reading {
+    pub(super) fn read(&mut self) -> Reading {
         let now = Timestamp::from_millisecond(self.now).unwrap();
-        let reading = self.folder.read(&self.objects, now).unwrap();
+        let reading = self.folder.read(&self.objects, now);
         self.objects = reading.objects.clone();
         reading
     }
 
     /// Reads now and once more when a deletion is believed.
-    fn read_patiently(&mut self) -> Reading {
+    pub(super) fn read_patiently(&mut self) -> Reading {
         self.read();
         self.now += 1_000;
         self.read()
@@ -66,7 +72,7 @@ impl Desk {
     }
 }
 
-fn told(reading: &Reading) -> Vec<String> {
+pub(super) fn told(reading: &Reading) -> Vec<String> {
     reading.complaints.iter().map(ToString::to_string).collect()
 }
 
@@ -264,7 +270,7 @@ fn a_user_that_is_missing_after_a_restart_is_waited_for_while_its_cluster_is_the
         let before = std::mem::take(&mut desk.objects);
         *desk = Desk::new(files);
         desk.objects = before;
-        desk.folder = Folder::new(desk.dir.path()).read_before();
+        desk.folder = reader(desk.dir.path(), &["."]).read_before();
         desk.read()
     };
     let reading = restart(&mut desk, &[("cluster.yaml", CLUSTER)]);
@@ -382,7 +388,7 @@ fn a_bridge_that_is_missing_after_a_restart_is_waited_for() {
     let mut desk = Desk::new(&[("cluster.yaml", CLUSTER), ("far.yaml", &bridge)]);
     desk.read();
     desk.remove("far.yaml");
-    desk.folder = Folder::new(desk.dir.path()).read_before();
+    desk.folder = reader(desk.dir.path(), &["."]).read_before();
     assert_eq!(desk.read().objects.len(), 2);
     assert_eq!(desk.read_patiently().objects.len(), 1);
 }

@@ -7,6 +7,7 @@ mod anchors;
 pub(crate) mod document;
 mod folder;
 mod ignored;
+mod inputs;
 mod list;
 mod located;
 mod object;
@@ -15,8 +16,11 @@ mod split;
 
 #[cfg(test)]
 mod folder_test;
+#[cfg(test)]
+mod inputs_test;
 
 pub(crate) use folder::Folder;
+pub(crate) use inputs::Inputs;
 pub(crate) use object::{Identity, Kind, ManifestObject, Objects, Stored, scoped};
 pub(crate) use patience::BELIEVED_AFTER;
 

@@ -30,8 +30,8 @@ const RETRIES: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_min
 pub(crate) struct Modules {
     /// By the extension's name.
     slots: HashMap<String, Slot>,
-    /// The folder of the manifests; `None` on Kubernetes.
-    folder: Option<PathBuf>,
+    /// The directory of each extension's manifest. Empty on Kubernetes.
+    pub(crate) directories: HashMap<String, PathBuf>,
     permits: Arc<Semaphore>,
     /// It hears of the end of each attempt.
     pub(crate) wake: Arc<Notify>,
@@ -82,8 +82,9 @@ impl Slot {
 }
 
 impl Modules {
-    pub(crate) fn new(wake: Arc<Notify>, folder: Option<PathBuf>) -> Self {
-        Self { slots: HashMap::new(), folder, permits: Arc::new(Semaphore::new(AT_ONCE)), wake }
+    pub(crate) fn new(wake: Arc<Notify>) -> Self {
+        let permits = Arc::new(Semaphore::new(AT_ONCE));
+        Self { slots: HashMap::new(), directories: HashMap::new(), permits, wake }
     }
 
     /// Lets `read` give its orders, and drops all others with their attempts.
@@ -113,7 +114,7 @@ impl Modules {
         let may_begin = stock.is_complete || !slot.order.is_remote();
         if may_begin && slot.is_due() && slot.attempt.is_free() {
             let (order, held) = (Arc::clone(&slot.order), stock.held(&slot.order).cloned());
-            let work = trial::attempt(order, held, self.folder.clone());
+            let work = trial::attempt(order, held, self.directories.get(&name).cloned());
             slot.attempt.begin(&self.permits, &self.wake, work);
         }
         slot.is_wanted = true;
@@ -124,7 +125,7 @@ impl Modules {
 
     fn stamp(&self, order: &Order) -> Stamp {
         let Source::File(file) = &order.source else { return None };
-        let found = std::fs::metadata(self.folder.as_ref()?.join(file)).ok()?;
+        let found = std::fs::metadata(self.directories.get(&order.spec.name)?.join(file)).ok()?;
         Some((found.modified().ok()?, found.len()))
     }
 }
