@@ -7,6 +7,7 @@ pub mod broker_admin;
 pub mod ctl;
 mod error_chain;
 pub mod health;
+mod http_client;
 pub mod kubernetes;
 pub mod local;
 mod manifest_files;

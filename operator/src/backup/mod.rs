@@ -6,7 +6,7 @@
 pub(crate) mod archive;
 mod encryption;
 mod folder;
-pub(crate) mod https;
+mod https;
 pub mod job;
 pub mod keys;
 pub mod manual;

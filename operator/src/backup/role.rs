@@ -16,7 +16,8 @@ use rusty_s3::Credentials;
 use serde_json::Value;
 use url::{Host, Url, form_urlencoded};
 
-use super::https::{self, Https};
+use super::https;
+use crate::http_client::HttpClient;
 
 /// Credentials are renewed this long before their end. That covers a request with its retries.
 const RENEW_BEFORE: SignedDuration = SignedDuration::from_mins(10);
@@ -117,7 +118,7 @@ fn is_private(url: &Url) -> bool {
 pub(crate) struct Role {
     pub(super) account: String,
     issuer: Issuer,
-    client: Https,
+    client: HttpClient,
     lease: Mutex<Option<(Credentials, Timestamp)>>,
 }
 
@@ -129,7 +130,7 @@ impl Role {
     ) -> Result<Self, Failure> {
         let missing = |cause| failure(Reason::CredentialsMissing, account, cause);
         let issuer = Issuer::of_pod(variable).map_err(missing)?;
-        let client = Https::new(issuer.url.as_str(), None).map_err(missing)?;
+        let client = HttpClient::external(issuer.url.as_str(), None, |_| None).map_err(missing)?;
         Ok(Self { account: account.to_owned(), issuer, client, lease: Mutex::default() })
     }
 
@@ -166,7 +167,8 @@ impl Role {
         let token = tokio::fs::read_to_string(token_file).await;
         let token =
             token.map_err(|error| missing(format!("could not read {token_file}: {error}")))?;
-        let response = self.client.send(self.issuer.request(token.trim())).await.map_err(broken)?;
+        let response =
+            https::send(&self.client, self.issuer.request(token.trim())).await.map_err(broken)?;
         let (status, answer) = (response.status(), https::text(response).await.map_err(broken)?);
         if status.is_client_error() {
             let cause = format!(

@@ -20,9 +20,10 @@ use rusty_s3::{Credentials, S3Action, UrlStyle};
 use tokio::time::timeout;
 
 use super::Pieces;
-use super::https::{self, ANSWER_WITHIN, Https};
+use super::https::{self, ANSWER_WITHIN};
 use super::role::Role;
 use crate::error_chain::chain;
+use crate::http_client::HttpClient;
 
 /// The most pages of a listing, each of up to 1,000 names.
 const PAGES_MAX: usize = 1000;
@@ -33,7 +34,7 @@ pub(crate) struct Bucket {
     spec: S3,
     signer: rusty_s3::Bucket,
     access: Access,
-    client: Https,
+    client: HttpClient,
 }
 
 /// The source of a bucket's credentials.
@@ -87,7 +88,8 @@ impl Bucket {
         let (name, region) = (spec.bucket.clone(), region.to_owned());
         let signer = rusty_s3::Bucket::new(endpoint, UrlStyle::Path, name, region)
             .map_err(|error| broken(spec, error))?;
-        let client = Https::new(&spec.endpoint, secret.get("ca.crt").map(Vec::as_slice));
+        let client =
+            HttpClient::external(&spec.endpoint, secret.get("ca.crt").map(Vec::as_slice), |_| None);
         let client = client.map_err(|cause| broken(spec, cause))?;
         Ok(Self { spec: spec.clone(), signer, access, client })
     }
@@ -199,7 +201,7 @@ impl Bucket {
     }
 
     async fn send(&self, call: Call, body: Bytes) -> Result<Response<Incoming>, Failure> {
-        let answer = self.client.send(call.request(body)).await;
+        let answer = https::send(&self.client, call.request(body)).await;
         let response = answer.map_err(|cause| broken(&self.spec, cause))?;
         match response.status() {
             status if status.is_success() => Ok(response),

@@ -4,7 +4,6 @@
 //! in tests, brokers in memory answer. IO; decides nothing.
 
 mod client_certificate;
-mod dial;
 mod error;
 mod https;
 #[cfg(test)]
@@ -24,25 +23,12 @@ use broker_revocation::{ListChanges, ListQuery, RevokeRequest, Revoked};
 use futures::future::BoxFuture;
 use serde::de::IgnoredAny;
 
+pub use crate::http_client::dial::{Dial, Endpoint as BrokerEndpoint, Tcp, Wire};
 pub(crate) use client_certificate::tls_config;
 pub use client_certificate::{AdminIdentity, IdentityError};
-pub use dial::{Dial, Tcp, Wire};
 pub use error::AdminError;
 pub use https::HttpsAdmin;
 pub use transfer::BackupStream;
-
-/// Where one broker's admin API is, and who must answer there.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
-pub struct BrokerEndpoint {
-    /// The broker's name; only for messages.
-    pub name: String,
-    /// Host name or IP address to connect to.
-    pub host: String,
-    /// Its port.
-    pub port: u16,
-    /// The name that the broker's certificate must hold.
-    pub server_name: String,
-}
 
 /// An answer that arrives later.
 pub type Answer<'a, T> = BoxFuture<'a, Result<T, AdminError>>;

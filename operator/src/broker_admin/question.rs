@@ -11,6 +11,7 @@ use hyper::client::conn::http1::SendRequest;
 use serde::de::DeserializeOwned;
 
 use super::{AdminError, BrokerEndpoint};
+use crate::http_client::HttpError;
 
 /// Largest answer that is read, in bytes: a bucket's keys of a policy with millions of records.
 const ANSWER_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -103,8 +104,13 @@ impl Question {
         }
     }
 
-    pub(super) fn broken(&self, source: hyper::Error) -> AdminError {
-        AdminError::Http { broker: self.broker.name.clone(), source }
+    pub(super) fn broken(&self, error: impl Into<HttpError>) -> AdminError {
+        let broker = self.broker.name.clone();
+        match error.into() {
+            HttpError::Connect(source) => AdminError::Connect { broker, source },
+            HttpError::Handshake(source) => AdminError::Handshake { broker, source },
+            HttpError::Http(source) => AdminError::Http { broker, source },
+        }
     }
 
     pub(super) fn malformed(&self, problem: String) -> AdminError {

@@ -36,7 +36,7 @@ impl HttpsAdmin {
     pub async fn backup(&self, broker: &BrokerEndpoint) -> Result<BackupStream, AdminError> {
         let question = Question::new(broker, Method::GET, path::BACKUP, BACKUP_STALLED_MAX);
         let request = question.request(OCTETS, Empty::<Bytes>::new())?;
-        let mut connection = self.connect(broker).await?;
+        let mut connection = self.client.connect(broker).await.map_err(|it| question.broken(it))?;
         let started = async {
             let response = question.send(&mut connection, request).await?;
             if response.status().is_success() {
@@ -76,7 +76,7 @@ impl HttpsAdmin {
             piece.map(Frame::data)
         });
         let request = question.request(OCTETS, axum::body::Body::new(StreamBody::new(frames)))?;
-        let mut connection = self.connect(broker).await?;
+        let mut connection = self.client.connect(broker).await.map_err(|it| question.broken(it))?;
         let answered = async {
             let response = question.send(&mut connection, request).await?;
             question.decode(&question.read(response).await?)

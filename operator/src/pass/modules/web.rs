@@ -3,32 +3,20 @@
 //! Whoever writes an MqttExtension chooses the server. So no message quotes an answer or more of a URL
 //! than its host, and no request goes to a link-local address, where clouds hand out credentials.
 
-use std::io;
-use std::net::{IpAddr, SocketAddr};
-use std::time::Duration;
+use std::net::IpAddr;
 
-use broker_certificates::in_words;
 use broker_extension::MODULE_BYTES_MAX;
-use bytes::Bytes;
-use futures::FutureExt as _;
-use futures::future::BoxFuture;
 use http::{HeaderMap, Request, Response, StatusCode, header};
-use http_body_util::{BodyExt as _, Empty, LengthLimitError, Limited};
+use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
-use hyper_rustls::HttpsConnectorBuilder;
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::client::legacy::connect::dns::Name;
-use hyper_util::rt::TokioExecutor;
 use operator_core::kinds::Access;
 use operator_core::policy::Problem;
 use url::{Host, Url};
 
 use super::failed;
-use crate::backup::https::tls_config;
 use crate::error_chain::chain;
+use crate::http_client::HttpClient;
 
-const CONNECT_WITHIN: Duration = Duration::from_secs(10);
 const REDIRECTS_MAX: usize = 5;
 const LINK_LOCAL: &str =
     "the operator fetches nothing from a link-local address: name another host";
@@ -127,21 +115,16 @@ impl<'a> Web<'a> {
         authorization: Option<&str>,
     ) -> Result<Response<Incoming>, String> {
         self.check(url)?;
-        let mut tcp = HttpConnector::new_with_resolver(tower::service_fn(resolve));
-        tcp.enforce_http(false);
-        tcp.set_connect_timeout(Some(CONNECT_WITHIN));
-        let tls = tls_config(url.as_str(), self.access.ca.as_deref())?;
-        let connector = HttpsConnectorBuilder::new().with_tls_config(tls);
-        let connector = connector.https_or_http().enable_http1().wrap_connector(tcp);
+        let deny = |address| is_link_local(address).then_some(LINK_LOCAL);
+        let client = HttpClient::external(url.as_str(), self.access.ca.as_deref(), deny)?;
         let mut request = Request::get(url.as_str())
             .header(header::ACCEPT, accept)
             .header(header::USER_AGENT, "mqtt-operator");
         if let Some(authorization) = authorization {
             request = request.header(header::AUTHORIZATION, authorization);
         }
-        let request = request.body(Empty::<Bytes>::new()).map_err(|error| chain(&error))?;
-        let answer = Client::builder(TokioExecutor::new()).build(connector).request(request);
-        answer.await.map_err(|error| in_words(&error).unwrap_or_else(|| chain(&error)))
+        let request = request.body(Full::default()).map_err(|error| chain(&error))?;
+        client.fetch(request).await
     }
 }
 
@@ -153,19 +136,6 @@ async fn collect(body: Incoming, bytes_max: usize) -> Result<Vec<u8>, String> {
         }
         Err(error) => Err(chain(&*error)),
     }
-}
-
-/// The connection uses these very addresses, so a name can't change between check and use.
-fn resolve(name: Name) -> BoxFuture<'static, io::Result<std::vec::IntoIter<SocketAddr>>> {
-    async move {
-        let found =
-            Vec::from_iter(tokio::net::lookup_host((name.as_str().to_owned(), 0_u16)).await?);
-        if found.iter().any(|one| is_link_local(one.ip())) {
-            return Err(io::Error::other(LINK_LOCAL));
-        }
-        Ok(found.into_iter())
-    }
-    .boxed()
 }
 
 fn address(url: &Url) -> Option<IpAddr> {

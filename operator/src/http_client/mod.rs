@@ -1,0 +1,136 @@
+//! The operator's HTTP/1.1 client, for the admin API, S3, cloud credentials and modules. IO.
+//!
+//! It pools connections and follows no redirects. Its errors never contain a URL.
+
+pub(crate) mod dial;
+mod external;
+
+use std::collections::HashMap;
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use http::{Method, Request, Response};
+use http_body_util::Full;
+use hyper::body::{Body, Incoming};
+use hyper::client::conn::http1::{SendRequest, handshake};
+use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
+use rustls::ClientConfig;
+use rustls_pki_types::ServerName;
+use tokio_rustls::TlsConnector;
+
+use dial::{Dial, Endpoint};
+
+/// Pooled connections per server: as many as a browser uses at once.
+const CONNECTIONS_MAX: usize = 6;
+/// Servers with pooled connections.
+const SERVERS_MAX: usize = 256;
+/// A connection that is idle for longer is not reused, because a NAT gateway may have dropped it.
+const IDLE_MAX: Duration = Duration::from_secs(90);
+
+type Connection = SendRequest<Full<Bytes>>;
+
+/// The step at which a request failed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum HttpError {
+    #[error(transparent)]
+    Connect(io::Error),
+    #[error(transparent)]
+    Handshake(io::Error),
+    #[error(transparent)]
+    Http(#[from] hyper::Error),
+}
+
+#[derive(Debug)]
+pub(crate) struct HttpClient {
+    /// `None` for plain HTTP.
+    tls: Option<Arc<ClientConfig>>,
+    pub(crate) dial: Arc<dyn Dial>,
+    /// The timeout for connecting, and again for the TLS handshake.
+    timeout: Duration,
+    pool: Mutex<HashMap<Endpoint, Vec<(Connection, Instant)>>>,
+}
+
+impl HttpClient {
+    pub(crate) fn new(
+        tls: Option<Arc<ClientConfig>>,
+        dial: Arc<dyn Dial>,
+        timeout: Duration,
+    ) -> Self {
+        Self { tls, timeout: timeout + dial.detour(), dial, pool: Mutex::default() }
+    }
+
+    /// Sends on a pooled connection, or on a new one if there is none or the server has closed it.
+    pub(crate) async fn send(
+        &self,
+        to: &Endpoint,
+        request: Request<Full<Bytes>>,
+    ) -> Result<Response<Incoming>, HttpError> {
+        if let Some(connection) = self.take_idle(to) {
+            match self.send_on(connection, to, request.clone()).await {
+                // A retry is safe if the request was not sent, or has no effect.
+                Err(it)
+                    if it.is_canceled() || it.is_closed() || request.method() == Method::GET => {}
+                outcome => return Ok(outcome?),
+            }
+        }
+        let connection = self.connect(to).await?;
+        Ok(self.send_on(connection, to, request).await?)
+    }
+
+    /// Opens a connection outside the pool.
+    pub(crate) async fn connect<B>(&self, to: &Endpoint) -> Result<SendRequest<B>, HttpError>
+    where
+        B: Body<Data = Bytes> + Send + 'static,
+        B::Error: std::error::Error + Send + Sync + 'static,
+    {
+        let mut stream = self.in_time(self.dial.dial(to)).await.map_err(HttpError::Connect)?;
+        if let Some(tls) = self.tls.clone() {
+            let failed = |error| HttpError::Handshake(broker_certificates::explained(error));
+            let name = ServerName::try_from(to.server_name.clone()).map_err(io::Error::other);
+            let secure = TlsConnector::from(tls).connect(name.map_err(failed)?, stream);
+            stream = Box::new(self.in_time(secure).await.map_err(failed)?);
+        }
+        let (sender, connection) = handshake(TokioIo::new(stream)).await?;
+        // The task ends with the connection or the sender, and the sender receives its error.
+        tokio::spawn(connection);
+        Ok(sender)
+    }
+
+    async fn in_time<T>(&self, step: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+        tokio::time::timeout(self.timeout, step).await.map_err(|_| {
+            let message = format!("no answer within {} s", self.timeout.as_secs());
+            io::Error::new(io::ErrorKind::TimedOut, message)
+        })?
+    }
+
+    fn take_idle(&self, to: &Endpoint) -> Option<Connection> {
+        let mut pool = self.pool.lock();
+        let connections = pool.get_mut(to)?;
+        connections.retain(|(it, used)| !it.is_closed() && used.elapsed() < IDLE_MAX);
+        // A connection becomes ready when the body of its last response has been read.
+        let ready = connections.iter().rposition(|(it, _)| it.is_ready())?;
+        Some(connections.remove(ready).0)
+    }
+
+    async fn send_on(
+        &self,
+        mut connection: Connection,
+        to: &Endpoint,
+        request: Request<Full<Bytes>>,
+    ) -> hyper::Result<Response<Incoming>> {
+        connection.ready().await?;
+        let response = connection.send_request(request).await?;
+        let mut pool = self.pool.lock();
+        if pool.len() >= SERVERS_MAX && !pool.contains_key(to) {
+            pool.clear();
+        }
+        let connections = pool.entry(to.clone()).or_default();
+        if connections.len() < CONNECTIONS_MAX {
+            connections.push((connection, Instant::now()));
+        }
+        Ok(response)
+    }
+}
