@@ -6,6 +6,38 @@ use serde_json::{Value, json};
 
 use crate::kinds::KINDS;
 
+/// Declares a custom resource that refers to an `MqttCluster`. It adds the common `#[kube]` settings,
+/// and the columns Cluster, Ready and Reason before the resource's own, and Age after them.
+macro_rules! cluster_resource {
+    ($(#[doc = $doc:tt])* #[derive $derives:tt] #[kube($($own:tt)*)] $($spec:tt)*) => {
+        $(#[doc = $doc])*
+        #[derive $derives]
+        #[kube(
+            group = "mqtt.dunlin.io",
+            version = "v1alpha1",
+            category = "mqtt",
+            category = "dunlin",
+            namespaced,
+            derive = "PartialEq",
+            printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.clusterRef.name"),
+            printcolumn(
+                name = "Ready",
+                type_ = "string",
+                json_path = r#".status.conditions[?(@.type=="Ready")].status"#
+            ),
+            printcolumn(
+                name = "Reason",
+                type_ = "string",
+                json_path = r#".status.conditions[?(@.type=="Ready")].reason"#
+            ),
+            $($own)*
+            printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
+        )]
+        $($spec)*
+    };
+}
+pub(crate) use cluster_resource;
+
 /// All CustomResourceDefinitions, in the order in which they are installed.
 #[must_use]
 pub fn crds() -> Vec<CustomResourceDefinition> {

@@ -9,82 +9,65 @@ use crate::reference::{ClusterRef, SecretName};
 use crate::remote::RemoteTls;
 use crate::schema;
 
-/// The connection to another broker.
-#[derive(CustomResource, JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
-#[kube(
-    group = "mqtt.dunlin.io",
-    version = "v1alpha1",
-    kind = "MqttBridge",
-    plural = "mqttbridges",
-    singular = "mqttbridge",
-    shortname = "mqb",
-    category = "mqtt",
-    category = "dunlin",
-    namespaced,
-    status = "IntegrationStatus",
-    derive = "PartialEq",
-    doc = "Carries messages to and from another broker.",
-    printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.clusterRef.name"),
-    printcolumn(
-        name = "Ready",
-        type_ = "string",
-        json_path = r#".status.conditions[?(@.type=="Ready")].status"#
-    ),
-    printcolumn(
-        name = "Reason",
-        type_ = "string",
-        json_path = r#".status.conditions[?(@.type=="Ready")].reason"#
-    ),
-    printcolumn(name = "Delivered", type_ = "integer", json_path = ".status.delivered"),
-    printcolumn(name = "Failed", type_ = "integer", json_path = ".status.failed"),
-    printcolumn(name = "Waiting", type_ = "integer", json_path = ".status.waiting"),
-    printcolumn(name = "Error", type_ = "string", priority = 1, json_path = ".status.lastError"),
-    printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
-)]
-#[schemars(extend("x-kubernetes-validations" = [
-    {"rule": "!has(self.will) || self.notifications != 'Both'",
-     "message": "notifications Both needs the will for itself: leave will out, or use Local"},
-]))]
-#[serde(rename_all = "camelCase")]
-pub struct MqttBridgeSpec {
-    /// The cluster that runs it.
+crate::crds::cluster_resource! {
+    /// The connection to another broker.
+    #[derive(CustomResource, JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
+    #[kube(
+        kind = "MqttBridge",
+        plural = "mqttbridges",
+        shortname = "mqb",
+        status = "IntegrationStatus",
+        doc = "Carries messages to and from another broker.",
+        printcolumn(name = "Delivered", type_ = "integer", json_path = ".status.delivered"),
+        printcolumn(name = "Failed", type_ = "integer", json_path = ".status.failed"),
+        printcolumn(name = "Waiting", type_ = "integer", json_path = ".status.waiting"),
+        printcolumn(name = "Error", type_ = "string", priority = 1, json_path = ".status.lastError"),
+    )]
     #[schemars(extend("x-kubernetes-validations" = [
-    {"rule": "self == oldSelf",
-     "message": "clusterRef can't change: delete this object and create it for the other cluster"},
-]))]
-    pub cluster_ref: ClusterRef,
-    /// The far side.
-    pub remote: Remote,
-    /// What crosses the bridge. A bridge that only rules use needs none.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(min = 0, max = 1000))]
-    pub topics: Vec<BridgeTopic>,
-    /// Where the state of the link is published, as a retained `1` or `0`.
-    #[serde(default)]
-    pub notifications: Notifications,
-    /// The topic of that state; default: `$SYS/broker/connection/CLIENT_ID/state`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(schema_with = "schema::topic_name")]
-    pub notification_topic: Option<String>,
-    /// Whether an outgoing topic that matches the state's topic carries the `1` of each connection.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub forward_state: bool,
-    /// Whether the retained messages go out again when the far side has lost the session.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub resend_retained: bool,
-    /// Whether outgoing messages are dropped while there is no connection. Those of rules still wait.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub drop_while_disconnected: bool,
-    /// The will on the far side.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub will: Option<Will>,
-    /// The limits of the waiting messages.
-    #[serde(default)]
-    pub queue: Queue,
-    /// The topic of refused messages; default: `dead-letter/NAME`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(schema_with = "schema::topic_name")]
-    pub dead_letter_topic: Option<String>,
+        {"rule": "!has(self.will) || self.notifications != 'Both'",
+         "message": "notifications Both needs the will for itself: leave will out, or use Local"},
+    ]))]
+    #[serde(rename_all = "camelCase")]
+    pub struct MqttBridgeSpec {
+        /// The cluster that runs it.
+        #[schemars(extend("x-kubernetes-validations" = [
+        {"rule": "self == oldSelf",
+         "message": "clusterRef can't change: delete this object and create it for the other cluster"},
+    ]))]
+        pub cluster_ref: ClusterRef,
+        /// The far side.
+        pub remote: Remote,
+        /// What crosses the bridge. A bridge that only rules use needs none.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        #[schemars(length(min = 0, max = 1000))]
+        pub topics: Vec<BridgeTopic>,
+        /// Where the state of the link is published, as a retained `1` or `0`.
+        #[serde(default)]
+        pub notifications: Notifications,
+        /// The topic of that state; default: `$SYS/broker/connection/CLIENT_ID/state`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[schemars(schema_with = "schema::topic_name")]
+        pub notification_topic: Option<String>,
+        /// Whether an outgoing topic that matches the state's topic carries the `1` of each connection.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        pub forward_state: bool,
+        /// Whether the retained messages go out again when the far side has lost the session.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        pub resend_retained: bool,
+        /// Whether outgoing messages are dropped while there is no connection. Those of rules still wait.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        pub drop_while_disconnected: bool,
+        /// The will on the far side.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub will: Option<Will>,
+        /// The limits of the waiting messages.
+        #[serde(default)]
+        pub queue: Queue,
+        /// The topic of refused messages; default: `dead-letter/NAME`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[schemars(schema_with = "schema::topic_name")]
+        pub dead_letter_topic: Option<String>,
+    }
 }
 
 /// The far side of a bridge.

@@ -11,67 +11,50 @@ use crate::kinds::stream::RuleStream;
 use crate::reference::ClusterRef;
 use crate::schema;
 
-/// Which messages, and what becomes of them.
-#[derive(CustomResource, JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
-#[kube(
-    group = "mqtt.dunlin.io",
-    version = "v1alpha1",
-    kind = "MqttRule",
-    plural = "mqttrules",
-    singular = "mqttrule",
-    shortname = "mqr",
-    category = "mqtt",
-    category = "dunlin",
-    namespaced,
-    status = "IntegrationStatus",
-    derive = "PartialEq",
-    doc = "Selects messages or events with SQL, and sends them on.",
-    printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.clusterRef.name"),
-    printcolumn(
-        name = "Ready",
-        type_ = "string",
-        json_path = r#".status.conditions[?(@.type=="Ready")].status"#
-    ),
-    printcolumn(
-        name = "Reason",
-        type_ = "string",
-        json_path = r#".status.conditions[?(@.type=="Ready")].reason"#
-    ),
-    printcolumn(name = "Matched", type_ = "integer", json_path = ".status.matched"),
-    printcolumn(name = "Delivered", type_ = "integer", json_path = ".status.delivered"),
-    printcolumn(name = "Failed", type_ = "integer", json_path = ".status.failed"),
-    printcolumn(name = "Waiting", type_ = "integer", json_path = ".status.waiting"),
-    printcolumn(name = "Error", type_ = "string", priority = 1, json_path = ".status.lastError"),
-    printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
-)]
-#[serde(rename_all = "camelCase")]
-pub struct MqttRuleSpec {
-    /// The cluster that runs it.
-    #[schemars(extend("x-kubernetes-validations" = [
-    {"rule": "self == oldSelf",
-     "message": "clusterRef can't change: delete this object and create it for the other cluster"},
-]))]
-    pub cluster_ref: ClusterRef,
-    /// The query in EMQX's dialect, such as `SELECT payload.t AS t FROM "devices/+/telemetry"`.
-    #[schemars(schema_with = "schema::text::<65_536>")]
-    pub sql: String,
-    /// What is done with each row. In their texts, `${name}` stands for a selected field.
-    #[schemars(length(min = 1, max = 16))]
-    pub actions: Vec<Action>,
-    /// Whether the targets get each publisher's messages in order. One broker at a time runs an
-    /// ordered rule.
-    #[serde(default)]
-    pub ordered: bool,
-    /// The limits of the waiting messages.
-    #[serde(default)]
-    pub queue: Queue,
-    /// The topic of refused messages; default: `dead-letter/NAME`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(schema_with = "schema::topic_name")]
-    pub dead_letter_topic: Option<String>,
-    /// A stream to read, so that the rule can start in the past; default: it gets live messages.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub stream: Option<RuleStream>,
+crate::crds::cluster_resource! {
+    /// Which messages, and what becomes of them.
+    #[derive(CustomResource, JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
+    #[kube(
+        kind = "MqttRule",
+        plural = "mqttrules",
+        shortname = "mqr",
+        status = "IntegrationStatus",
+        doc = "Selects messages or events with SQL, and sends them on.",
+        printcolumn(name = "Matched", type_ = "integer", json_path = ".status.matched"),
+        printcolumn(name = "Delivered", type_ = "integer", json_path = ".status.delivered"),
+        printcolumn(name = "Failed", type_ = "integer", json_path = ".status.failed"),
+        printcolumn(name = "Waiting", type_ = "integer", json_path = ".status.waiting"),
+        printcolumn(name = "Error", type_ = "string", priority = 1, json_path = ".status.lastError"),
+    )]
+    #[serde(rename_all = "camelCase")]
+    pub struct MqttRuleSpec {
+        /// The cluster that runs it.
+        #[schemars(extend("x-kubernetes-validations" = [
+        {"rule": "self == oldSelf",
+         "message": "clusterRef can't change: delete this object and create it for the other cluster"},
+    ]))]
+        pub cluster_ref: ClusterRef,
+        /// The query in EMQX's dialect, such as `SELECT payload.t AS t FROM "devices/+/telemetry"`.
+        #[schemars(schema_with = "schema::text::<65_536>")]
+        pub sql: String,
+        /// What is done with each row. In their texts, `${name}` stands for a selected field.
+        #[schemars(length(min = 1, max = 16))]
+        pub actions: Vec<Action>,
+        /// Whether the targets get each publisher's messages in order. One broker at a time runs an
+        /// ordered rule.
+        #[serde(default)]
+        pub ordered: bool,
+        /// The limits of the waiting messages.
+        #[serde(default)]
+        pub queue: Queue,
+        /// The topic of refused messages; default: `dead-letter/NAME`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[schemars(schema_with = "schema::topic_name")]
+        pub dead_letter_topic: Option<String>,
+        /// A stream to read, so that the rule can start in the past; default: it gets live messages.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub stream: Option<RuleStream>,
+    }
 }
 
 /// What a rule does with a row: exactly one of these.

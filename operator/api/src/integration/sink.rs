@@ -10,75 +10,58 @@ use crate::reference::{ClusterRef, SecretKeyRef, SecretName};
 use crate::remote::{RedisSentinel, RemoteTls};
 use crate::schema;
 
-/// The connection to one system.
-#[derive(CustomResource, JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
-#[kube(
-    group = "mqtt.dunlin.io",
-    version = "v1alpha1",
-    kind = "MqttSink",
-    plural = "mqttsinks",
-    singular = "mqttsink",
-    shortname = "mqs",
-    category = "mqtt",
-    category = "dunlin",
-    namespaced,
-    status = "IntegrationStatus",
-    derive = "PartialEq",
-    doc = "A database, Kafka or a web service that MqttRules write to.",
-    printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.clusterRef.name"),
-    printcolumn(
-        name = "Ready",
-        type_ = "string",
-        json_path = r#".status.conditions[?(@.type=="Ready")].status"#
-    ),
-    printcolumn(
-        name = "Reason",
-        type_ = "string",
-        json_path = r#".status.conditions[?(@.type=="Ready")].reason"#
-    ),
-    printcolumn(name = "Delivered", type_ = "integer", json_path = ".status.delivered"),
-    printcolumn(name = "Failed", type_ = "integer", json_path = ".status.failed"),
-    printcolumn(name = "Error", type_ = "string", priority = 1, json_path = ".status.lastError"),
-    printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
-)]
-#[schemars(extend("x-kubernetes-validations" = [
-    {"rule": "(has(self.postgresql) ? 1 : 0) + (has(self.mysql) ? 1 : 0) + (has(self.redis) ? 1 : 0) + (has(self.kafka) ? 1 : 0) + (has(self.http) ? 1 : 0) == 1",
-     "message": "a sink takes exactly one of postgresql, mysql, redis, kafka and http"},
-]))]
-#[serde(rename_all = "camelCase")]
-pub struct MqttSinkSpec {
-    /// The cluster whose rules use it.
+crate::crds::cluster_resource! {
+    /// The connection to one system.
+    #[derive(CustomResource, JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
+    #[kube(
+        kind = "MqttSink",
+        plural = "mqttsinks",
+        shortname = "mqs",
+        status = "IntegrationStatus",
+        doc = "A database, Kafka or a web service that MqttRules write to.",
+        printcolumn(name = "Delivered", type_ = "integer", json_path = ".status.delivered"),
+        printcolumn(name = "Failed", type_ = "integer", json_path = ".status.failed"),
+        printcolumn(name = "Error", type_ = "string", priority = 1, json_path = ".status.lastError"),
+    )]
     #[schemars(extend("x-kubernetes-validations" = [
-    {"rule": "self == oldSelf",
-     "message": "clusterRef can't change: delete this object and create it for the other cluster"},
-]))]
-    pub cluster_ref: ClusterRef,
-    /// PostgreSQL.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub postgresql: Option<SqlSink>,
-    /// MySQL or MariaDB.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub mysql: Option<SqlSink>,
-    /// Redis.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub redis: Option<RedisSink>,
-    /// Kafka.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub kafka: Option<KafkaSink>,
-    /// A web service.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub http: Option<HttpSink>,
-    /// A batch is written when it reaches one of these limits.
-    #[serde(default)]
-    pub batch: Batch,
-    /// The most connections of each broker; default: 4.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(range(min = 1, max = 256))]
-    pub connections_max: Option<u16>,
-    /// How long the system may take to connect or answer; default: 15s.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(schema_with = "schema::duration_within::<1, 600>")]
-    pub timeout: Option<String>,
+        {"rule": "(has(self.postgresql) ? 1 : 0) + (has(self.mysql) ? 1 : 0) + (has(self.redis) ? 1 : 0) + (has(self.kafka) ? 1 : 0) + (has(self.http) ? 1 : 0) == 1",
+         "message": "a sink takes exactly one of postgresql, mysql, redis, kafka and http"},
+    ]))]
+    #[serde(rename_all = "camelCase")]
+    pub struct MqttSinkSpec {
+        /// The cluster whose rules use it.
+        #[schemars(extend("x-kubernetes-validations" = [
+        {"rule": "self == oldSelf",
+         "message": "clusterRef can't change: delete this object and create it for the other cluster"},
+    ]))]
+        pub cluster_ref: ClusterRef,
+        /// PostgreSQL.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub postgresql: Option<SqlSink>,
+        /// MySQL or MariaDB.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub mysql: Option<SqlSink>,
+        /// Redis.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub redis: Option<RedisSink>,
+        /// Kafka.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub kafka: Option<KafkaSink>,
+        /// A web service.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub http: Option<HttpSink>,
+        /// A batch is written when it reaches one of these limits.
+        #[serde(default)]
+        pub batch: Batch,
+        /// The most connections of each broker; default: 4.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[schemars(range(min = 1, max = 256))]
+        pub connections_max: Option<u16>,
+        /// How long the system may take to connect or answer; default: 15s.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[schemars(schema_with = "schema::duration_within::<1, 600>")]
+        pub timeout: Option<String>,
+    }
 }
 
 /// The limits of a batch.

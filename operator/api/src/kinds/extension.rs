@@ -15,82 +15,65 @@ use crate::schema;
 
 const FUEL_MAX: u32 = 4_000_000_000;
 
-/// A WebAssembly module that the brokers call at their hooks.
-#[derive(CustomResource, JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
-#[kube(
-    group = "mqtt.dunlin.io",
-    version = "v1alpha1",
-    kind = "MqttExtension",
-    plural = "mqttextensions",
-    singular = "mqttextension",
-    shortname = "mqe",
-    category = "mqtt",
-    category = "dunlin",
-    namespaced,
-    status = "MqttExtensionStatus",
-    derive = "PartialEq",
-    doc = "Runs a WebAssembly module in the brokers, at the events of connections and messages.",
-    printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.clusterRef.name"),
-    printcolumn(
-        name = "Ready",
-        type_ = "string",
-        json_path = r#".status.conditions[?(@.type=="Ready")].status"#
-    ),
-    printcolumn(
-        name = "Reason",
-        type_ = "string",
-        json_path = r#".status.conditions[?(@.type=="Ready")].reason"#
-    ),
-    printcolumn(name = "Calls", type_ = "integer", json_path = ".status.calls"),
-    printcolumn(name = "Failures", type_ = "integer", json_path = ".status.failures"),
-    printcolumn(name = "Digest", type_ = "string", priority = 1, json_path = ".status.digest"),
-    printcolumn(name = "Error", type_ = "string", priority = 1, json_path = ".status.lastError"),
-    printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
-)]
-#[serde(rename_all = "camelCase")]
-pub struct MqttExtensionSpec {
-    /// The cluster that runs it.
-    #[schemars(extend("x-kubernetes-validations" = [
-    {"rule": "self == oldSelf",
-     "message": "clusterRef can't change: delete this object and create it for the other cluster"},
-]))]
-    pub cluster_ref: ClusterRef,
-    /// Where the module comes from: exactly one of `configMapRef`, `url`, `image` and `file`.
-    pub module: Module,
-    /// The topic filters for the hooks `publish` and `deliver`; default: `#`.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(schema_with = "filters")]
-    pub topics: Vec<String>,
-    /// The events for the hook `event`, as rules name them: `$events/client_connected`.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(schema_with = "texts::<64>")]
-    pub events: Vec<String>,
-    /// The seconds between two calls of the hook `timer`; default: 60.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(range(min = 1, max = 86_400))]
-    pub timer_seconds: Option<u32>,
-    /// Texts that the module can read, of 256 KiB together.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[schemars(schema_with = "settings")]
-    pub settings: BTreeMap<String, String>,
-    /// A Secret with up to 64 entries, which the module can read by their keys.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub secret_ref: Option<SecretName>,
-    /// What the module may do beside answering. By default nothing.
-    #[serde(default)]
-    pub allow: Grants,
-    /// How the servers of `allow.http` are verified.
-    #[serde(default)]
-    pub tls: RemoteTls,
-    /// What one call may use.
-    #[serde(default)]
-    pub limits: Limits,
-    /// What follows when a call fails.
-    #[serde(default)]
-    pub on_failure: OnFailure,
-    /// Extensions run from the lowest order to the highest, and then by name.
-    #[serde(default)]
-    pub order: i32,
+crate::crds::cluster_resource! {
+    /// A WebAssembly module that the brokers call at their hooks.
+    #[derive(CustomResource, JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
+    #[kube(
+        kind = "MqttExtension",
+        plural = "mqttextensions",
+        shortname = "mqe",
+        status = "MqttExtensionStatus",
+        doc = "Runs a WebAssembly module in the brokers, at the events of connections and messages.",
+        printcolumn(name = "Calls", type_ = "integer", json_path = ".status.calls"),
+        printcolumn(name = "Failures", type_ = "integer", json_path = ".status.failures"),
+        printcolumn(name = "Digest", type_ = "string", priority = 1, json_path = ".status.digest"),
+        printcolumn(name = "Error", type_ = "string", priority = 1, json_path = ".status.lastError"),
+    )]
+    #[serde(rename_all = "camelCase")]
+    pub struct MqttExtensionSpec {
+        /// The cluster that runs it.
+        #[schemars(extend("x-kubernetes-validations" = [
+        {"rule": "self == oldSelf",
+         "message": "clusterRef can't change: delete this object and create it for the other cluster"},
+    ]))]
+        pub cluster_ref: ClusterRef,
+        /// Where the module comes from: exactly one of `configMapRef`, `url`, `image` and `file`.
+        pub module: Module,
+        /// The topic filters for the hooks `publish` and `deliver`; default: `#`.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        #[schemars(schema_with = "filters")]
+        pub topics: Vec<String>,
+        /// The events for the hook `event`, as rules name them: `$events/client_connected`.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        #[schemars(schema_with = "texts::<64>")]
+        pub events: Vec<String>,
+        /// The seconds between two calls of the hook `timer`; default: 60.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[schemars(range(min = 1, max = 86_400))]
+        pub timer_seconds: Option<u32>,
+        /// Texts that the module can read, of 256 KiB together.
+        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+        #[schemars(schema_with = "settings")]
+        pub settings: BTreeMap<String, String>,
+        /// A Secret with up to 64 entries, which the module can read by their keys.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub secret_ref: Option<SecretName>,
+        /// What the module may do beside answering. By default nothing.
+        #[serde(default)]
+        pub allow: Grants,
+        /// How the servers of `allow.http` are verified.
+        #[serde(default)]
+        pub tls: RemoteTls,
+        /// What one call may use.
+        #[serde(default)]
+        pub limits: Limits,
+        /// What follows when a call fails.
+        #[serde(default)]
+        pub on_failure: OnFailure,
+        /// Extensions run from the lowest order to the highest, and then by name.
+        #[serde(default)]
+        pub order: i32,
+    }
 }
 
 /// The source of a module of up to 16 MiB.

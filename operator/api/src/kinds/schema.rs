@@ -16,72 +16,55 @@ use crate::schema;
 /// A schema has at most this size with all its definitions.
 const DEFINITION_BYTES_MAX: u32 = 1 << 20;
 
-/// What the payloads of some topics must look like.
-#[derive(CustomResource, JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
-#[kube(
-    group = "mqtt.dunlin.io",
-    version = "v1alpha1",
-    kind = "MqttSchema",
-    plural = "mqttschemas",
-    singular = "mqttschema",
-    shortname = "mqsc",
-    category = "mqtt",
-    category = "dunlin",
-    namespaced,
-    status = "MqttSchemaStatus",
-    derive = "PartialEq",
-    doc = "Checks the payloads of some topics before anybody receives them.",
-    printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.clusterRef.name"),
-    printcolumn(
-        name = "Ready",
-        type_ = "string",
-        json_path = r#".status.conditions[?(@.type=="Ready")].status"#
-    ),
-    printcolumn(
-        name = "Reason",
-        type_ = "string",
-        json_path = r#".status.conditions[?(@.type=="Ready")].reason"#
-    ),
-    printcolumn(name = "Action", type_ = "string", json_path = ".spec.onFailure.action"),
-    printcolumn(name = "Passed", type_ = "integer", json_path = ".status.passed"),
-    printcolumn(name = "Failed", type_ = "integer", json_path = ".status.failed"),
-    printcolumn(
-        name = "Failure",
-        type_ = "string",
-        priority = 1,
-        json_path = ".status.lastFailure.reason"
-    ),
-    printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
-)]
-#[serde(rename_all = "camelCase")]
-pub struct MqttSchemaSpec {
-    /// The cluster that enforces it.
-    #[schemars(extend("x-kubernetes-validations" = [
-    {"rule": "self == oldSelf",
-     "message": "clusterRef can't change: delete this object and create it for the other cluster"},
-]))]
-    pub cluster_ref: ClusterRef,
-    /// The topic filters whose messages are checked. Without any, only rules use the schema.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(schema_with = "topics")]
-    pub topics: Vec<String>,
-    /// A message passes if it fits any version that is not retired. Without any, every payload fits.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 32))]
-    pub versions: Vec<Version>,
-    /// What a new version must keep.
-    #[serde(default)]
-    pub compatibility: Compatibility,
-    /// What becomes of a message that fails.
-    #[serde(default)]
-    pub on_failure: OnFailure,
-    /// A `SELECT` without `FROM`, which changes each message that passes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(schema_with = "schema::text::<65_536>")]
-    pub transform: Option<String>,
-    /// The checks of what one connection publishes to these topics.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub behaviour: Option<Behaviour>,
+crate::crds::cluster_resource! {
+    /// What the payloads of some topics must look like.
+    #[derive(CustomResource, JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
+    #[kube(
+        kind = "MqttSchema",
+        plural = "mqttschemas",
+        shortname = "mqsc",
+        status = "MqttSchemaStatus",
+        doc = "Checks the payloads of some topics before anybody receives them.",
+        printcolumn(name = "Action", type_ = "string", json_path = ".spec.onFailure.action"),
+        printcolumn(name = "Passed", type_ = "integer", json_path = ".status.passed"),
+        printcolumn(name = "Failed", type_ = "integer", json_path = ".status.failed"),
+        printcolumn(
+            name = "Failure",
+            type_ = "string",
+            priority = 1,
+            json_path = ".status.lastFailure.reason"
+        ),
+    )]
+    #[serde(rename_all = "camelCase")]
+    pub struct MqttSchemaSpec {
+        /// The cluster that enforces it.
+        #[schemars(extend("x-kubernetes-validations" = [
+        {"rule": "self == oldSelf",
+         "message": "clusterRef can't change: delete this object and create it for the other cluster"},
+    ]))]
+        pub cluster_ref: ClusterRef,
+        /// The topic filters whose messages are checked. Without any, only rules use the schema.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        #[schemars(schema_with = "topics")]
+        pub topics: Vec<String>,
+        /// A message passes if it fits any version that is not retired. Without any, every payload fits.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        #[schemars(length(max = 32))]
+        pub versions: Vec<Version>,
+        /// What a new version must keep.
+        #[serde(default)]
+        pub compatibility: Compatibility,
+        /// What becomes of a message that fails.
+        #[serde(default)]
+        pub on_failure: OnFailure,
+        /// A `SELECT` without `FROM`, which changes each message that passes.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[schemars(schema_with = "schema::text::<65_536>")]
+        pub transform: Option<String>,
+        /// The checks of what one connection publishes to these topics.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub behaviour: Option<Behaviour>,
+    }
 }
 
 impl MqttSchemaSpec {

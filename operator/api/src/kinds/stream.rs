@@ -10,60 +10,43 @@ use serde::{Deserialize, Serialize};
 use crate::reference::ClusterRef;
 use crate::schema;
 
-/// Which messages are kept, and for how long. Deleting the object deletes them.
-#[derive(CustomResource, JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
-#[kube(
-    group = "mqtt.dunlin.io",
-    version = "v1alpha1",
-    kind = "MqttStream",
-    plural = "mqttstreams",
-    singular = "mqttstream",
-    shortname = "mqst",
-    category = "mqtt",
-    category = "dunlin",
-    namespaced,
-    status = "MqttStreamStatus",
-    derive = "PartialEq",
-    doc = "Keeps the messages of some topics in one order, so that clients and rules can read the past.",
-    printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.clusterRef.name"),
-    printcolumn(
-        name = "Ready",
-        type_ = "string",
-        json_path = r#".status.conditions[?(@.type=="Ready")].status"#
-    ),
-    printcolumn(
-        name = "Reason",
-        type_ = "string",
-        json_path = r#".status.conditions[?(@.type=="Ready")].reason"#
-    ),
-    printcolumn(name = "Messages", type_ = "integer", json_path = ".status.messages"),
-    printcolumn(name = "Bytes", type_ = "integer", json_path = ".status.bytes"),
-    printcolumn(name = "Limit", type_ = "string", json_path = ".spec.retention.bytes"),
-    printcolumn(name = "Oldest", type_ = "date", json_path = ".status.oldest"),
-    printcolumn(name = "Refused", type_ = "integer", priority = 1, json_path = ".status.refused"),
-    printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
-)]
-#[serde(rename_all = "camelCase")]
-pub struct MqttStreamSpec {
-    /// The cluster that keeps it.
-    #[schemars(extend("x-kubernetes-validations" = [
-    {"rule": "self == oldSelf",
-     "message": "clusterRef can't change: delete this object and create it for the other cluster"},
-]))]
-    pub cluster_ref: ClusterRef,
-    /// The filters of the topics that it keeps, at any QoS.
-    #[schemars(schema_with = "filters")]
-    pub topics: Vec<String>,
-    /// How much it keeps. A lower limit removes old messages at once.
-    pub retention: Retention,
-    /// What happens at `retention.bytes`.
-    #[serde(default)]
-    pub when_full: WhenFull,
-    /// Groups that exist before their first member. A subscription creates any other group.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 64))]
-    #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
-    pub groups: Vec<Group>,
+crate::crds::cluster_resource! {
+    /// Which messages are kept, and for how long. Deleting the object deletes them.
+    #[derive(CustomResource, JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
+    #[kube(
+        kind = "MqttStream",
+        plural = "mqttstreams",
+        shortname = "mqst",
+        status = "MqttStreamStatus",
+        doc = "Keeps the messages of some topics in one order, so that clients and rules can read the past.",
+        printcolumn(name = "Messages", type_ = "integer", json_path = ".status.messages"),
+        printcolumn(name = "Bytes", type_ = "integer", json_path = ".status.bytes"),
+        printcolumn(name = "Limit", type_ = "string", json_path = ".spec.retention.bytes"),
+        printcolumn(name = "Oldest", type_ = "date", json_path = ".status.oldest"),
+        printcolumn(name = "Refused", type_ = "integer", priority = 1, json_path = ".status.refused"),
+    )]
+    #[serde(rename_all = "camelCase")]
+    pub struct MqttStreamSpec {
+        /// The cluster that keeps it.
+        #[schemars(extend("x-kubernetes-validations" = [
+        {"rule": "self == oldSelf",
+         "message": "clusterRef can't change: delete this object and create it for the other cluster"},
+    ]))]
+        pub cluster_ref: ClusterRef,
+        /// The filters of the topics that it keeps, at any QoS.
+        #[schemars(schema_with = "filters")]
+        pub topics: Vec<String>,
+        /// How much it keeps. A lower limit removes old messages at once.
+        pub retention: Retention,
+        /// What happens at `retention.bytes`.
+        #[serde(default)]
+        pub when_full: WhenFull,
+        /// Groups that exist before their first member. A subscription creates any other group.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        #[schemars(length(max = 64))]
+        #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
+        pub groups: Vec<Group>,
+    }
 }
 
 /// How much a stream keeps.
