@@ -19,10 +19,7 @@ const TOPIC: &str = "kept/for/later";
 /// The broker reads its Secrets and writes its volume: a message for an absent session outlives the pod.
 pub(super) async fn keeps_a_message(version: &str) -> Result<()> {
     let cluster = Cluster::new(NAMESPACE);
-    let outcome = check(&cluster, version).await;
-    if outcome.is_err() {
-        diagnostics::print(&cluster);
-    }
+    let outcome = check(&cluster, version).await.inspect_err(|_| diagnostics::print(&cluster));
     outcome.and(cluster.remove(NAME))
 }
 

@@ -27,10 +27,8 @@ const BACKUPS: [(&str, u8); 2] = [("bucket", 3), ("volume", 1)];
 /// Only the messages after the backup are lost, and devices keep their credentials.
 pub(super) async fn drill(version: &str) -> Result<()> {
     let cluster = Cluster::new(NAMESPACE);
-    let outcome = lose_and_restore(&cluster, version).await;
-    if outcome.is_err() {
-        diagnostics::print(&cluster);
-    }
+    let outcome =
+        lose_and_restore(&cluster, version).await.inspect_err(|_| diagnostics::print(&cluster));
     let ended = destroy(&cluster).await;
     outcome.and(ended).and(cluster.kubectl(&["delete", "namespace", NAMESPACE]).map(drop))
 }

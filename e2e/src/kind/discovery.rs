@@ -19,10 +19,9 @@ const SOURCE: &str = "the Kubernetes API server tells where brokers are";
 /// A stream outlives that broker's death.
 pub(super) async fn by_endpoint_slices(version: &str) -> Result<()> {
     let cluster = Cluster::new(NAMESPACE);
-    let outcome = found_and_found_again(&cluster, version).await;
-    if outcome.is_err() {
-        diagnostics::print(&cluster);
-    }
+    let outcome = found_and_found_again(&cluster, version)
+        .await
+        .inspect_err(|_| diagnostics::print(&cluster));
     outcome.and(cluster.remove(NAME))
 }
 

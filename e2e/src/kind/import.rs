@@ -21,10 +21,7 @@ const DATABASE: &[u8] =
 /// A device logs in with its old password, and finds its session and its subscription.
 pub(super) async fn from_mosquitto() -> Result<()> {
     let cluster = Cluster::new(NAMESPACE);
-    let outcome = imported_and_served(&cluster).await;
-    if outcome.is_err() {
-        diagnostics::print(&cluster);
-    }
+    let outcome = imported_and_served(&cluster).await.inspect_err(|_| diagnostics::print(&cluster));
     let ended = cluster
         .kubectl(&["delete", "mqttcluster,mqttuser,mqttacl", "--all", "--timeout=60s"])
         .and_then(|_| run("kubectl", &["delete", "namespace", NAMESPACE, "--timeout=120s"]));

@@ -17,10 +17,7 @@ const WITHIN: Duration = Duration::from_secs(90);
 /// A token logs in and creates a client. Both survive a deleted Secret and a new pod.
 pub(super) async fn outlive_their_secret(version: &str) -> Result<()> {
     let cluster = Cluster::new(NAMESPACE);
-    let outcome = check(&cluster, version).await;
-    if outcome.is_err() {
-        diagnostics::print(&cluster);
-    }
+    let outcome = check(&cluster, version).await.inspect_err(|_| diagnostics::print(&cluster));
     outcome.and(cluster.remove(NAME))
 }
 

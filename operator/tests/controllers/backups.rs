@@ -34,10 +34,7 @@ async fn clusters_work_while_backups_or_jobs_cannot_be_listed() {
 #[tokio::test]
 async fn rights_are_enforced_while_a_leftover_of_a_restore_cannot_be_deleted() {
     const ROLE: &str = "/apis/rbac.authorization.k8s.io/v1/namespaces/iot/roles/fleet.restore";
-    let world = World::new();
-    world.apply_quickstart();
-    let running = world.start();
-    world.until("everything is ready", World::is_all_ready).await;
+    let (world, running) = World::ready().await;
     running.stop().await;
     let owned = world.secret("fleet-ca")["metadata"].take();
     world.server.put(ROLE, |role| {
@@ -52,7 +49,7 @@ async fn rights_are_enforced_while_a_leftover_of_a_restore_cannot_be_deleted() {
     world.until("it was refused", |world| !world.server.refusals().is_empty()).await;
     world.server.allow_all();
     world.touch();
-    world.until("the leftover is gone", |world| world.server.object(ROLE).is_none()).await;
+    world.until_deleted(ROLE).await;
     running.stop().await;
 }
 
@@ -80,8 +77,7 @@ async fn a_failing_backup_is_a_metric_while_its_schedule_is_in_force() {
 
 #[tokio::test]
 async fn a_schedule_that_is_due_starts_a_job() {
-    let world = World::new();
-    world.apply_quickstart();
+    let world = World::quickstart();
     let to: Destination = serde_json::from_value(json!({"volumeClaim": {"name": "b"}})).unwrap();
     let spec = json!({"clusterRef": {"name": "fleet"}, "schedule": "@daily", "destination": to});
     world.server.put(NIGHTLY, |backup| {

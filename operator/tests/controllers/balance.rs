@@ -6,10 +6,7 @@ const BROKERS: [&str; 3] = ["fleet-0", "fleet-1", "fleet-2"];
 
 #[tokio::test]
 async fn a_broker_that_comes_back_gets_its_share_once_and_events_tell_of_it() {
-    let world = World::new();
-    world.apply_quickstart();
-    let running = world.start();
-    world.until("everything is ready", World::is_all_ready).await;
+    let (world, running) = World::ready().await;
     running.stop().await;
 
     let unevenly = || {

@@ -11,10 +11,7 @@ const TOPIC: &str = "fleet/%u/edited";
 
 /// A world where everything is ready, and an operator that may have been restarted since `change`.
 async fn after(change: impl Fn(&World), is_restarted: bool) -> (World, Running) {
-    let world = World::new();
-    world.apply_quickstart();
-    let running = world.start();
-    world.until("everything is ready", World::is_all_ready).await;
+    let (world, running) = World::ready().await;
     if !is_restarted {
         change(&world);
         return (world, running);
@@ -30,11 +27,7 @@ async fn everything_else_goes_on(world: &World) {
     world.edit_rule(TOPIC);
     world.until("an edited rule is enforced", |world| world.is_enforced(TOPIC)).await;
     world.delete(&world.user_path("pump-1"));
-    world
-        .until("a deleted user is gone", |world| {
-            world.server.object(&world.user_path("pump-1")).is_none()
-        })
-        .await;
+    world.until_deleted(&world.user_path("pump-1")).await;
     assert!(world.deleted_pods().is_empty(), "nothing is a reason to replace a broker");
     world.server.put(&world.cluster_path(), |cluster| cluster["spec"]["version"] = json!("0.2.0"));
     let versions = |cluster: &Value| cluster["status"]["version"].clone();
@@ -123,21 +116,14 @@ async fn without_any_certificate_for_the_brokers_that_is_told_and_mending_it_end
         .await;
     world.delete(&world.user_path("pump-1"));
     world.restore("fleet-ca", "admin.key", &before.lock().unwrap());
-    world
-        .until("the user goes once the brokers can be told", |world| {
-            world.server.object(&world.user_path("pump-1")).is_none()
-        })
-        .await;
+    world.until_deleted(&world.user_path("pump-1")).await;
     world.until("all is well", |world| World::is_ready(&world.cluster())).await;
     running.stop().await;
 }
 
 #[tokio::test]
 async fn a_given_authority_that_goes_away_stays_in_force() {
-    let world = World::new();
-    world.apply_quickstart();
-    let running = world.start();
-    world.until("everything is ready", World::is_all_ready).await;
+    let (world, running) = World::ready().await;
     let path = "/api/v1/namespaces/iot/secrets/given";
     let data = world.secret("fleet-ca")["data"].clone();
     world.server.put(path, |given| {
@@ -166,15 +152,13 @@ async fn a_given_authority_that_goes_away_stays_in_force() {
 
 #[tokio::test]
 async fn certificates_of_an_earlier_user_of_the_name_are_refused_once_all_brokers_know_how() {
-    let world = World::new();
-    world.apply_quickstart();
+    let world = World::quickstart();
     let since = |world: &World| {
         let record = world.brokers.policy().get(&RecordKey::client("pump-2")).cloned()?;
         let Record::Client(client) = &*record else { return None };
         Some((client.certificate, client.certificates_since))
     };
-    let running = world.start();
-    world.until("everything is ready", World::is_all_ready).await;
+    let running = world.start_until_ready().await;
     assert_eq!(since(&world), Some((true, None)), "an older broker would not keep it");
     world.brokers.set_feature_level(3);
     world.edit_rule("fleet/%u/after");

@@ -18,7 +18,7 @@ const LIFETIME: Duration = Duration::from_hours(90 * 24);
 
 pub(crate) struct Company(pub(crate) Authority);
 
-fn days_ago(days: u64) -> Timestamp {
+pub(super) fn days_ago(days: u64) -> Timestamp {
     Timestamp::now() - Duration::from_hours(24 * days)
 }
 
@@ -74,13 +74,10 @@ impl World {
 
     /// Writes a labelled Secret.
     pub(crate) fn give(&self, name: &str, data: &SecretData) {
-        self.server.put(&format!("/api/v1/namespaces/iot/secrets/{name}"), |secret| {
-            secret["apiVersion"] = json!("v1");
-            secret["kind"] = json!("Secret");
-            secret["metadata"]["labels"] = json!({"mqtt.dunlin.io/watch": "true"});
-            secret["data"] =
-                data.iter().map(|(key, value)| (key.clone(), encoded(value))).collect();
-        });
+        self.put_secret(
+            name,
+            data.iter().map(|(key, value)| (key.clone(), encoded(value))).collect(),
+        );
     }
 
     pub(crate) fn set_spec(&self, field: &str, value: Value) {

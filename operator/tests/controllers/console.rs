@@ -2,19 +2,10 @@
 
 use serde_json::{Value, json};
 
-use super::world::{Running, World};
+use super::world::World;
 
 const SERVICE: &str = "/api/v1/namespaces/iot/services/fleet-console";
 const WALLS: &str = "/apis/networking.k8s.io/v1/namespaces/iot/networkpolicies/fleet";
-
-async fn ready(level: u32) -> (World, Running) {
-    let world = World::new();
-    world.brokers.set_feature_level(level);
-    world.apply_quickstart();
-    let running = world.start();
-    world.until("everything is ready", World::is_all_ready).await;
-    (world, running)
-}
 
 fn expose(world: &World, console: Value) {
     let rollout = json!({"minimumStable": "0s"});
@@ -36,7 +27,7 @@ fn is_closed(world: &World) -> bool {
 
 #[tokio::test]
 async fn the_console_is_exposed_only_while_the_spec_asks_and_its_secret_is_copied() {
-    let (world, running) = ready(6).await;
+    let (world, running) = World::ready_at(6).await;
     assert!(is_closed(&world));
     let oidc = json!({"issuer": "https://login.example", "clientID": "dunlin",
         "clientSecretRef": {"name": "console"}, "roles": {"viewer": ["staff"]}});
@@ -44,12 +35,7 @@ async fn the_console_is_exposed_only_while_the_spec_asks_and_its_secret_is_copie
     let is_missed = |world: &World| world.cluster_message("Ready").starts_with("console.oidc: ");
     world.until("the Secret is missed", is_missed).await;
     assert!(is_closed(&world));
-    world.server.put("/api/v1/namespaces/iot/secrets/console", |secret| {
-        secret["apiVersion"] = json!("v1");
-        secret["kind"] = json!("Secret");
-        secret["metadata"]["labels"] = json!({"mqtt.dunlin.io/watch": "true"});
-        secret["data"] = json!({"clientSecret": "c2VjcmV0"});
-    });
+    world.put_secret("console", json!({"clientSecret": "c2VjcmV0"}));
     world.until("it is rolled out", |it| it.is_all_ready() && it.deleted_pods().len() == 3).await;
 
     let table = configuration(&world);
@@ -73,7 +59,7 @@ async fn the_console_is_exposed_only_while_the_spec_asks_and_its_secret_is_copie
 
 #[tokio::test]
 async fn old_brokers_get_no_console_and_are_told_the_diagnosis_without_harm() {
-    let (world, running) = ready(5).await;
+    let (world, running) = World::ready_at(5).await;
     expose(&world, json!({}));
     let password = json!({"password": {"secretRef": {"name": "absent"}}});
     world.apply_user("lost", json!({"clusterRef": {"name": "fleet"}, "authentication": password}));

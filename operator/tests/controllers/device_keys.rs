@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::company::{CERT_MANAGER, Company, condition, decoded, encoded, signing_request};
 use super::world::{Running, World};
 
-fn apply_valve(world: &World, x509: &Value) {
+pub(super) fn apply_valve(world: &World, x509: &Value) {
     let spec = json!({"clusterRef": {"name": "fleet"}, "authentication": {"x509": x509}});
     world.apply_user("valve", spec);
 }

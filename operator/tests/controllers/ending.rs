@@ -18,9 +18,7 @@ async fn a_namespace_that_is_deleted_keeps_no_user_and_is_looked_after_when_it_i
     assert!(is_held(&world));
 
     // Kubernetes deletes nothing in it yet, and the operator gives no finalizer again.
-    world.server.put(NAMESPACE, |namespace| {
-        namespace["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
-    });
+    world.delete(NAMESPACE);
     world.until("users are let go", |world| !is_held(world)).await;
     world.edit_rule("fleet/%u/other");
     world.apply_user("pump-3", json!({"clusterRef": {"name": "fleet"}}));

@@ -10,32 +10,15 @@ use operator_pki::{CertificateFacts, EnrolmentWish, ensure_crls, keep_enrolment_
 use serde_json::{Value, json};
 
 use super::company::Company;
-use super::world::{Running, World};
+use super::pipelines::put_secret;
+use super::world::World;
 
 const CA: &str = "fleet-enrolment-ca";
 const SERVICE: &str = "/api/v1/namespaces/iot/services/fleet-enrolment";
 
-async fn ready(level: u32) -> (World, Running) {
-    let world = World::new();
-    world.brokers.set_feature_level(level);
-    world.apply_quickstart();
-    let running = world.start();
-    world.until("everything is ready", World::is_all_ready).await;
-    (world, running)
-}
-
 fn enrol(world: &World, version: &str, enrolment: Value) {
     let rollout = json!({"minimumStable": "0s"});
     world.apply_cluster(json!({"version": version, "rollout": rollout, "enrolment": enrolment}));
-}
-
-fn put_secret(world: &World, name: &str, entries: &[(&str, &str)]) {
-    world.server.put(&format!("/api/v1/namespaces/iot/secrets/{name}"), |secret| {
-        secret["apiVersion"] = json!("v1");
-        secret["kind"] = json!("Secret");
-        secret["metadata"]["labels"] = json!({"mqtt.dunlin.io/watch": "true"});
-        secret["data"] = entries.iter().map(|(key, text)| (*key, STANDARD.encode(text))).collect();
-    });
 }
 
 fn text(base64: &Value) -> String {
@@ -62,7 +45,7 @@ async fn until_said(world: &World, words: &str) {
 
 #[tokio::test]
 async fn the_operator_makes_a_ca_opens_the_port_and_passes_on_good_tokens() {
-    let (world, running) = ready(5).await;
+    let (world, running) = World::ready_at(5).await;
     enrol(&world, "0.1.0", json!({"tokensSecretRef": {"name": "tokens"}, "groups": ["devices"]}));
     until_said(&world, "SecretMissing").await;
     put_secret(&world, "tokens", &[("tokens", "0123456789abcdef name=*\n")]);
@@ -94,14 +77,14 @@ async fn the_operator_makes_a_ca_opens_the_port_and_passes_on_good_tokens() {
     assert_eq!(world.deleted_pods().len(), 3);
 
     world.apply_quickstart();
-    world.until("the Service is gone", |world| world.server.object(SERVICE).is_none()).await;
+    world.until_deleted(SERVICE).await;
     assert_eq!(world.secret(CA)["data"], ca["data"], "devices still hold its certificates");
     running.stop().await;
 }
 
 #[tokio::test]
 async fn old_brokers_are_upgraded_first_and_a_given_ca_is_trusted_without_its_issuers() {
-    let (world, running) = ready(4).await;
+    let (world, running) = World::ready_at(4).await;
     let [company, earlier] = [(); 2].map(|()| Company::new().0.secret_data());
     let pem = |entry: &str| std::str::from_utf8(&company[entry]).unwrap();
     let (chain, key) = ([pem("client.crt"), pem("root.crt")].concat(), pem("client.key"));
@@ -126,7 +109,7 @@ async fn old_brokers_are_upgraded_first_and_a_given_ca_is_trusted_without_its_is
 
 #[tokio::test]
 async fn a_bad_secret_of_a_ca_or_a_list_replaces_no_copy() {
-    let (world, running) = ready(5).await;
+    let (world, running) = World::ready_at(5).await;
     let (company, other) = (Company::new(), Company::new().0.secret_data());
     let own = company.0.secret_data();
     let list =
@@ -224,7 +207,7 @@ async fn until_phase(world: &World, phase: &str, loading: &[u16], says: &str) ->
 
 #[tokio::test]
 async fn a_new_ca_enrols_once_all_brokers_trust_it_and_the_old_one_outlasts_its_certificates() {
-    let ((world, running), began) = (ready(5).await, Timestamp::now());
+    let ((world, running), began) = (World::ready_at(5).await, Timestamp::now());
     enrol(&world, "0.1.0", json!({"lifetime": "8760h"}));
     world.until("it is rolled out", |world| world.is_all_ready() && is_configured(world)).await;
     let old = fingerprints(&world, "tls.crt");

@@ -18,6 +18,7 @@ use rustls_pki_types::CertificateRevocationListDer;
 use rustls_pki_types::pem::PemObject as _;
 use serde_json::{Value, json};
 
+use super::company::days_ago;
 use super::world::World;
 
 const HOUR: i64 = 3_600;
@@ -163,10 +164,6 @@ fn a_user_whose_renewal_is_stuck_is_told_at_each_threshold_until_it_is_renewed()
     assert!(after.unwrap().conditions.iter().all(|condition| condition.status == "True"));
 }
 
-fn days_ago(days: u64) -> Timestamp {
-    Timestamp::now() - Duration::from_hours(24 * days)
-}
-
 /// An authority whose intermediates, which live for five years, have so many days left.
 fn authority(days_left: u64) -> Authority {
     let wanted = AuthorityRequest { cluster_name: "factory".into() };
@@ -189,12 +186,7 @@ fn certificates_are_found_among_keys_and_damage_and_with_windows_line_ends() {
 fn put_secret(world: &World, name: &str, entries: impl IntoIterator<Item = (String, Vec<u8>)>) {
     let encoded = entries.into_iter().map(|(key, value)| (key, json!(STANDARD.encode(value))));
     let data = Value::Object(encoded.collect());
-    world.server.put(&format!("/api/v1/namespaces/iot/secrets/{name}"), |secret| {
-        secret["apiVersion"] = json!("v1");
-        secret["kind"] = json!("Secret");
-        secret["metadata"]["labels"] = json!({"mqtt.dunlin.io/watch": "true"});
-        secret["data"] = data;
-    });
+    world.put_secret(name, data);
 }
 
 async fn until_reason(world: &World, reason: &str) {
@@ -256,8 +248,7 @@ async fn the_ca_of_a_source_is_named_by_its_own_secret_and_told_once_across_a_re
 
 #[tokio::test]
 async fn each_intermediate_of_a_given_authority_is_named_once_with_its_entry() {
-    let world = World::new();
-    world.apply_quickstart();
+    let world = World::quickstart();
     put_secret(&world, "own-ca", authority(20).secret_data());
     world.server.put(&world.cluster_path(), |cluster| {
         cluster["spec"]["tls"] =
@@ -279,8 +270,7 @@ async fn each_intermediate_of_a_given_authority_is_named_once_with_its_entry() {
 
 #[tokio::test]
 async fn a_certificate_past_two_thirds_is_renewed_without_a_restart_or_a_warning() {
-    let world = World::new();
-    world.apply_quickstart();
+    let world = World::quickstart();
     let authority = authority(1000).secret_data();
     put_secret(&world, "own-ca", authority.clone());
     world.server.put(&world.cluster_path(), |cluster| {

@@ -45,8 +45,7 @@ async fn an_operator_that_is_killed_while_it_records_a_large_handover_loses_no_u
     let password = |world: &World, name: &str| data(world, name).remove("password");
     let archived = password(&source, "pump-1-mqtt");
 
-    let world = World::new();
-    world.apply_quickstart();
+    let world = World::quickstart();
     world.set_spec("foundedFrom", json!("Backup"));
     let running = world.start();
     world.until("it has a CA of its own", |world| !data(world, "fleet-ca").is_empty()).await;

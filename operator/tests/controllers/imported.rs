@@ -9,8 +9,7 @@ use super::world::World;
 
 #[tokio::test]
 async fn a_restarted_operator_keeps_a_restored_user_whose_secret_is_not_written_yet() {
-    let world = World::new();
-    world.apply_quickstart();
+    let world = World::quickstart();
     world
         .server
         .put(&world.cluster_path(), |cluster| cluster["spec"]["foundedFrom"] = json!("Backup"));
@@ -36,17 +35,11 @@ async fn a_restarted_operator_keeps_a_restored_user_whose_secret_is_not_written_
 
 #[tokio::test]
 async fn a_given_hash_is_enforced_and_stays_when_its_secret_is_spoiled() {
-    let world = World::new();
-    world.apply_quickstart();
+    let world = World::quickstart();
     world.brokers.set_feature_level(4);
     let hash = PasswordHash::pbkdf2_sha512(b"old", &[1; 12], 101).unwrap();
     let give = |content: &str| {
-        world.server.put("/api/v1/namespaces/iot/secrets/hashes", |secret| {
-            secret["apiVersion"] = json!("v1");
-            secret["kind"] = json!("Secret");
-            secret["metadata"]["labels"] = json!({"mqtt.dunlin.io/watch": "true"});
-            secret["data"] = json!({"old": STANDARD.encode(content)});
-        });
+        world.put_secret("hashes", json!({"old": STANDARD.encode(content)}));
     };
     give(hash.as_str());
     let password = json!({"hashSecretRef": {"name": "hashes", "key": "old"}});

@@ -3,18 +3,9 @@
 use broker_policy::RecordKey;
 use serde_json::{Value, json};
 
-use super::world::{Running, World};
+use super::world::World;
 
 const COPIES: &str = "fleet-secret-copies";
-
-async fn ready(level: u32) -> (World, Running) {
-    let world = World::new();
-    world.brokers.set_feature_level(level);
-    world.apply_quickstart();
-    let running = world.start();
-    world.until("everything is ready", World::is_all_ready).await;
-    (world, running)
-}
 
 fn add_source(world: &World, version: &str) {
     world.apply_cluster(json!({"version": version, "rollout": {"minimumStable": "0s"},
@@ -22,12 +13,7 @@ fn add_source(world: &World, version: &str) {
 }
 
 fn put_secret(world: &World, base64: &str) {
-    world.server.put("/api/v1/namespaces/iot/secrets/signing", |secret| {
-        secret["apiVersion"] = json!("v1");
-        secret["kind"] = json!("Secret");
-        secret["metadata"]["labels"] = json!({"mqtt.dunlin.io/watch": "true"});
-        secret["data"] = json!({"secret": base64});
-    });
+    world.put_secret("signing", json!({"secret": base64}));
 }
 
 fn has_copy(world: &World, base64: &str) -> bool {
@@ -45,7 +31,7 @@ async fn until_reason(world: &World, reason: &str) {
 
 #[tokio::test]
 async fn a_source_waits_for_its_secret_which_then_rotates_without_a_restart() {
-    let (world, running) = ready(4).await;
+    let (world, running) = World::ready_at(4).await;
     add_source(&world, "0.1.0");
     until_reason(&world, "SecretMissing").await;
     assert!(world.cluster_message("Ready").contains(r#"the Secret "signing""#));
@@ -76,7 +62,7 @@ async fn a_source_waits_for_its_secret_which_then_rotates_without_a_restart() {
 
 #[tokio::test]
 async fn old_brokers_are_upgraded_before_they_get_sources_and_origins() {
-    let (world, running) = ready(3).await;
+    let (world, running) = World::ready_at(3).await;
     put_secret(&world, "b25l");
     add_source(&world, "0.2.0");
     until_reason(&world, "BrokersTooOld").await;
@@ -95,7 +81,7 @@ async fn old_brokers_are_upgraded_before_they_get_sources_and_origins() {
 
 #[tokio::test]
 async fn a_name_of_dynamic_security_blocks_only_its_own_object_until_it_is_free() {
-    let (world, running) = ready(4).await;
+    let (world, running) = World::ready_at(4).await;
     world.brokers.set_foreign(&[RecordKey::client("valve")]);
     world.apply_user("valve", json!({"clusterRef": {"name": "fleet"}}));
     let is_told = |world: &World| World::reason(&world.user("valve"), "Ready") == "OwnedByAnother";

@@ -108,8 +108,7 @@ async fn a_copy_from_before_a_rotation_and_one_without_the_old_cas_are_refused()
 #[tokio::test]
 async fn the_intermediates_below_a_brought_ca_are_not_made_again_unasked() {
     let world = below(&Company::new().0.secret_data());
-    let running = world.start();
-    world.until("everything is ready", World::is_all_ready).await;
+    let running = world.start_until_ready().await;
     let device = |world: &World| world.secret("pump-2-mqtt")["data"]["tls.crt"].take();
     let before = device(&world);
     world.delete(&format!("{SECRETS}/fleet-ca-in-force"));
@@ -126,8 +125,7 @@ async fn four_brought_intermediates_are_copied_again_without_a_question() {
     world.give("plant", &Company::new().0.secret_data());
     world.apply_quickstart();
     world.set_spec("tls", json!({"authority": {"secretName": "plant"}}));
-    let running = world.start();
-    world.until("everything is ready", World::is_all_ready).await;
+    let running = world.start_until_ready().await;
     let key = |world: &World| world.secret("fleet-ca-in-force")["data"]["client.key"].take();
     let before = key(&world);
     world.delete(&format!("{SECRETS}/fleet-ca-in-force"));

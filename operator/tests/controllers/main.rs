@@ -56,10 +56,7 @@ use world::World;
 
 #[tokio::test]
 async fn manifests_become_ready_and_what_they_own_is_there() {
-    let world = World::new();
-    world.apply_quickstart();
-    let running = world.start();
-    world.until("everything is ready", World::is_all_ready).await;
+    let (world, running) = World::ready().await;
 
     let cluster = world.cluster();
     assert_eq!(cluster["status"]["readyBrokers"], "3/3");
@@ -113,10 +110,7 @@ async fn manifests_become_ready_and_what_they_own_is_there() {
 
 #[tokio::test]
 async fn a_restarted_operator_writes_nothing() {
-    let world = World::new();
-    world.apply_quickstart();
-    let running = world.start();
-    world.until("everything is ready", World::is_all_ready).await;
+    let (world, running) = World::ready().await;
     world.until_at_rest(&running).await;
     running.stop().await;
 
@@ -132,14 +126,9 @@ async fn a_restarted_operator_writes_nothing() {
 
 #[tokio::test]
 async fn an_edited_rule_is_pushed_and_reported() {
-    let world = World::new();
-    world.apply_quickstart();
-    let running = world.start();
-    world.until("everything is ready", World::is_all_ready).await;
+    let (world, running) = World::ready().await;
     let before = world.acl("pumps");
-    world.server.put(&world.acl_path("pumps"), |acl| {
-        acl["spec"]["rules"][0]["topics"] = json!(["fleet/%u/state"]);
-    });
+    world.edit_rule("fleet/%u/state");
     world
         .until("the edit is enforced", |world| {
             let acl = world.acl("pumps");
@@ -153,18 +142,9 @@ async fn an_edited_rule_is_pushed_and_reported() {
 
 #[tokio::test]
 async fn a_deleted_user_goes_when_no_broker_knows_it() {
-    let world = World::new();
-    world.apply_quickstart();
-    let running = world.start();
-    world.until("everything is ready", World::is_all_ready).await;
-    world.server.put(&world.user_path("pump-1"), |user| {
-        user["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
-    });
-    world
-        .until("the user is gone", |world| {
-            world.server.object(&world.user_path("pump-1")).is_none()
-        })
-        .await;
+    let (world, running) = World::ready().await;
+    world.delete(&world.user_path("pump-1"));
+    world.until_deleted(&world.user_path("pump-1")).await;
     assert!(
         world.brokers.policy().records().all(|record| record.key().as_str() != "client/pump-1")
     );
@@ -186,10 +166,7 @@ async fn users_without_a_cluster_are_told_and_may_go() {
 
 #[tokio::test]
 async fn a_new_version_replaces_one_broker_at_a_time_the_leader_last() {
-    let world = World::new();
-    world.apply_quickstart();
-    let running = world.start();
-    world.until("everything is ready", World::is_all_ready).await;
+    let (world, running) = World::ready().await;
     world.server.put(&world.cluster_path(), |cluster| cluster["spec"]["version"] = json!("0.2.0"));
     world
         .until("every broker runs 0.2.0", |world| {
@@ -214,10 +191,7 @@ async fn a_new_version_replaces_one_broker_at_a_time_the_leader_last() {
 
 #[tokio::test]
 async fn clients_are_moved_away_before_a_pod_is_replaced() {
-    let world = World::new();
-    world.apply_quickstart();
-    let running = world.start();
-    world.until("everything is ready", World::is_all_ready).await;
+    let (world, running) = World::ready().await;
     world.brokers.set_connections("fleet-2", 300);
     world.server.put(&world.cluster_path(), |cluster| cluster["spec"]["version"] = json!("0.2.0"));
     world
@@ -248,8 +222,7 @@ async fn clients_are_moved_away_before_a_pod_is_replaced() {
 async fn a_scale_up_and_back_changes_one_member_at_a_time() {
     let world = World::with_brokers(5);
     world.apply_quickstart();
-    let running = world.start();
-    world.until("everything is ready", World::is_all_ready).await;
+    let running = world.start_until_ready().await;
     let before = world.brokers.changes().len();
     let scale = |replicas: u16| {
         world.server.put(&world.cluster_path(), |cluster| {
@@ -281,8 +254,7 @@ async fn a_scale_up_and_back_changes_one_member_at_a_time() {
 
 #[tokio::test]
 async fn a_cluster_that_awaits_a_backup_is_founded_by_whoever_restores_one() {
-    let world = World::new();
-    world.apply_quickstart();
+    let world = World::quickstart();
     world.server.put(&world.cluster_path(), |cluster| {
         cluster["spec"]["foundedFrom"] = json!("Backup");
     });
@@ -315,10 +287,7 @@ async fn a_spec_that_can_not_be_acted_upon_says_why() {
 
 #[tokio::test]
 async fn an_object_that_somebody_edited_is_put_right() {
-    let world = World::new();
-    world.apply_quickstart();
-    let running = world.start();
-    world.until("everything is ready", World::is_all_ready).await;
+    let (world, running) = World::ready().await;
     let path = "/api/v1/namespaces/iot/services/fleet-tls";
     world.server.put(path, |service| service["spec"]["ports"][0]["port"] = json!(1));
     world

@@ -51,11 +51,9 @@ async fn skip_seconds(seconds: u32) {
 }
 
 async fn ready(prepare: impl FnOnce(&World)) -> (World, Running) {
-    let world = World::new();
-    world.apply_quickstart();
+    let world = World::quickstart();
     prepare(&world);
-    let running = world.start();
-    world.until("everything is ready", World::is_all_ready).await;
+    let running = world.start_until_ready().await;
     (world, running)
 }
 

@@ -7,6 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
+use super::device_keys::apply_valve;
 use super::rotation::until_phase;
 use super::world::World;
 
@@ -15,11 +16,6 @@ const YEAR: Duration = Duration::from_hours(8760);
 
 fn time(value: &Value) -> Option<Timestamp> {
     value.as_str()?.parse().ok()
-}
-
-fn apply_valve(world: &World, x509: &Value) {
-    let spec = json!({"clusterRef": {"name": "fleet"}, "authentication": {"x509": x509}});
-    world.apply_user("valve", spec);
 }
 
 fn end_of_valve(world: &World) -> Option<Timestamp> {

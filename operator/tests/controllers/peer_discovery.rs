@@ -20,10 +20,7 @@ fn set_discovery(world: &World, discovery: &str) {
 
 #[tokio::test]
 async fn the_right_to_read_endpoint_slices_comes_before_the_pods_and_goes_after_the_last() {
-    let world = World::new();
-    world.apply_quickstart();
-    let running = world.start();
-    world.until("everything is ready", World::is_all_ready).await;
+    let (world, running) = World::ready().await;
     assert!(!has_right(&world), "nobody asked for it");
 
     set_discovery(&world, "kubernetes");
@@ -51,17 +48,15 @@ async fn the_right_to_read_endpoint_slices_comes_before_the_pods_and_goes_after_
     assert_eq!(world.deleted_pods().len(), 6, "not before the last pod that used it");
     let last_pod = last("DELETE /api/v1/namespaces/iot/pods/").expect("a pod");
     assert!(last(&format!("DELETE {BINDING}")).is_some_and(|at| at > last_pod));
-    world.until("both are gone", |world| world.server.object(ROLE).is_none()).await;
+    world.until_deleted(ROLE).await;
     running.stop().await;
 }
 
 #[tokio::test]
 async fn a_right_that_somebody_widened_is_narrowed_again() {
-    let world = World::new();
-    world.apply_quickstart();
+    let world = World::quickstart();
     set_discovery(&world, "kubernetes");
-    let running = world.start();
-    world.until("everything is ready", World::is_all_ready).await;
+    let running = world.start_until_ready().await;
     world.server.put(ROLE, |role| role["rules"][0]["resources"] = json!(["*"]));
     world
         .until("it is as it was", |world| {

@@ -44,13 +44,10 @@ pub(super) fn record(world: &World, key: &str) -> Value {
 }
 
 pub(super) fn put_secret(world: &World, name: &str, entries: &[(&str, &str)]) {
-    world.server.put(&format!("/api/v1/namespaces/iot/secrets/{name}"), |secret| {
-        secret["apiVersion"] = json!("v1");
-        secret["kind"] = json!("Secret");
-        secret["metadata"]["labels"] = json!({"mqtt.dunlin.io/watch": "true"});
-        secret["data"] =
-            entries.iter().map(|(key, text)| (*key, BASE64_STANDARD.encode(text))).collect();
-    });
+    world.put_secret(
+        name,
+        entries.iter().map(|(key, text)| (*key, BASE64_STANDARD.encode(text))).collect(),
+    );
 }
 
 /// Whether a broker finds `text` in the file that a record names at `pointer`.

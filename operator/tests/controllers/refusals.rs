@@ -57,11 +57,9 @@ fn put_foreign_secret(world: &World, name: &str, data: serde_json::Value, owner:
 
 #[tokio::test]
 async fn a_secret_that_somebody_else_made_never_becomes_a_users_password() {
-    let world = World::new();
-    world.apply_quickstart();
+    let world = World::quickstart();
     world.apply_user("other", json!({"clusterRef": {"name": "fleet"}}));
-    let running = world.start();
-    world.until("everything is ready", World::is_all_ready).await;
+    let running = world.start_until_ready().await;
     world.until("the other is", |world| World::is_ready(&world.user("other"))).await;
     let stolen = world.secret("other-mqtt")["data"].clone();
     assert!(stolen["passwordHash"].is_string(), "{stolen:#}");
@@ -115,10 +113,7 @@ async fn an_authority_that_somebody_else_made_is_never_the_clusters() {
 
 #[tokio::test]
 async fn a_refused_write_is_told_and_holds_back_only_what_needs_it() {
-    let world = World::new();
-    world.apply_quickstart();
-    let running = world.start();
-    world.until("everything is ready", World::is_all_ready).await;
+    let (world, running) = World::ready().await;
     let template = |world: &World| {
         let path = "/apis/apps/v1/namespaces/iot/statefulsets/fleet";
         world.server.object(path).map(|set| set["spec"]["template"].clone())
@@ -163,10 +158,7 @@ async fn a_pass_that_fails_says_so_on_the_cluster() {
 
 #[tokio::test]
 async fn while_a_spec_can_not_be_acted_upon_the_one_before_stays_in_force_also_after_a_restart() {
-    let world = World::new();
-    world.apply_quickstart();
-    let running = world.start();
-    world.until("everything is ready", World::is_all_ready).await;
+    let (world, running) = World::ready().await;
     running.stop().await;
     world.server.put(&world.cluster_path(), |cluster| {
         cluster["spec"]["version"] = json!("0.2.0");
@@ -201,10 +193,7 @@ async fn while_a_spec_can_not_be_acted_upon_the_one_before_stays_in_force_also_a
 
 #[tokio::test(start_paused = true)]
 async fn a_step_that_fails_is_tried_less_and_less_often() {
-    let world = World::new();
-    world.apply_quickstart();
-    let running = world.start();
-    world.until("everything is ready", World::is_all_ready).await;
+    let (world, running) = World::ready().await;
     world.server.refuse("DELETE /api/v1/namespaces/iot/pods/");
     world.server.put(&world.cluster_path(), |cluster| cluster["spec"]["version"] = json!("0.2.0"));
     // The time here is the runtime's own, which passes as soon as nothing is to be done.
@@ -219,10 +208,7 @@ async fn a_step_that_fails_is_tried_less_and_less_often() {
 
 #[tokio::test]
 async fn an_image_that_is_not_there_stops_the_roll_with_an_event() {
-    let world = World::new();
-    world.apply_quickstart();
-    let running = world.start();
-    world.until("everything is ready", World::is_all_ready).await;
+    let (world, running) = World::ready().await;
     let version = |version: &str| {
         let version = json!(version);
         world.server.put(&world.cluster_path(), |cluster| cluster["spec"]["version"] = version);

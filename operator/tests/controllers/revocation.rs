@@ -17,8 +17,7 @@ async fn ready(level: u32, revocation: Value) -> (World, Running) {
     world.brokers.set_feature_level(level);
     world.apply_quickstart();
     declare(&world, revocation);
-    let running = world.start();
-    world.until("everything is ready", World::is_all_ready).await;
+    let running = world.start_until_ready().await;
     (world, running)
 }
 

@@ -20,14 +20,9 @@ fn is_propagating(object: &Value) -> bool {
 
 #[tokio::test]
 async fn an_edit_is_not_ready_while_one_broker_lags() {
-    let world = World::new();
-    world.apply_quickstart();
-    let running = world.start();
-    world.until("everything is ready", World::is_all_ready).await;
+    let (world, running) = World::ready().await;
     world.brokers.set_lag("fleet-2", usize::MAX);
-    world.server.put(&world.acl_path("pumps"), |acl| {
-        acl["spec"]["rules"][0]["topics"] = json!(["fleet/%u/state"]);
-    });
+    world.edit_rule("fleet/%u/state");
     world.until("the rules wait", |world| is_propagating(&world.acl("pumps"))).await;
     let waiting = world.acl("pumps");
     assert_eq!(waiting["status"]["observedGeneration"], 2);
@@ -42,12 +37,10 @@ async fn an_edit_is_not_ready_while_one_broker_lags() {
 
 #[tokio::test]
 async fn an_edited_label_makes_the_user_and_its_rules_wait_for_the_lagging_broker() {
-    let world = World::new();
-    world.apply_quickstart();
+    let world = World::quickstart();
     world.apply_acl("pumps", by_kind("pump"));
     world.apply_acl("valves", by_kind("valve"));
-    let running = world.start();
-    world.until("everything is ready", World::is_all_ready).await;
+    let running = world.start_until_ready().await;
     world.until("the valves are ready", |world| World::is_ready(&world.acl("valves"))).await;
     world.brokers.set_lag("fleet-2", usize::MAX);
     world.server.put(&world.user_path("pump-1"), |user| {
@@ -69,11 +62,9 @@ async fn an_edited_label_makes_the_user_and_its_rules_wait_for_the_lagging_broke
 
 #[tokio::test]
 async fn a_restarted_operator_says_that_an_edit_of_meanwhile_is_not_enforced_yet() {
-    let world = World::new();
-    world.apply_quickstart();
+    let world = World::quickstart();
     world.apply_acl("pumps", by_kind("pump"));
-    let running = world.start();
-    world.until("everything is ready", World::is_all_ready).await;
+    let running = world.start_until_ready().await;
     world.until_at_rest(&running).await;
     running.stop().await;
     world.brokers.set_lag("fleet-2", usize::MAX);
@@ -90,14 +81,9 @@ async fn a_restarted_operator_says_that_an_edit_of_meanwhile_is_not_enforced_yet
 
 #[tokio::test]
 async fn a_refused_policy_is_told_to_whom_it_concerns_until_it_is_taken() {
-    let world = World::new();
-    world.apply_quickstart();
-    let running = world.start();
-    world.until("everything is ready", World::is_all_ready).await;
+    let (world, running) = World::ready().await;
     world.brokers.refuse_policy(true);
-    world.server.put(&world.acl_path("pumps"), |acl| {
-        acl["spec"]["rules"][0]["topics"] = json!(["fleet/%u/state"]);
-    });
+    world.edit_rule("fleet/%u/state");
     world
         .until("the rules say why", |world| {
             World::message(&world.acl("pumps"), "Ready").contains("not such a policy")
@@ -112,9 +98,7 @@ async fn a_refused_policy_is_told_to_whom_it_concerns_until_it_is_taken() {
         .await;
 
     world.brokers.refuse_policy(false);
-    world.server.put(&world.acl_path("pumps"), |acl| {
-        acl["spec"]["rules"][0]["topics"] = json!(["fleet/%u/other"]);
-    });
+    world.edit_rule("fleet/%u/other");
     world.until("an edit is taken at once", World::is_all_ready).await;
     world
         .until("the cluster says so", |world| {
@@ -126,28 +110,18 @@ async fn a_refused_policy_is_told_to_whom_it_concerns_until_it_is_taken() {
 
 #[tokio::test]
 async fn sent_records_are_counted_by_what_happens_to_them() {
-    let world = World::new();
-    world.apply_quickstart();
-    let running = world.start();
-    world.until("everything is ready", World::is_all_ready).await;
+    let (world, running) = World::ready().await;
     // Two clients, the role and the settings.
     assert_eq!((running.records_sent("upsert"), running.records_sent("removal")), (4, 0));
-    world.server.put(&world.user_path("pump-1"), |user| {
-        user["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
-    });
-    world
-        .until("the user is gone", |world| {
-            world.server.object(&world.user_path("pump-1")).is_none()
-        })
-        .await;
+    world.delete(&world.user_path("pump-1"));
+    world.until_deleted(&world.user_path("pump-1")).await;
     assert_eq!((running.records_sent("upsert"), running.records_sent("removal")), (4, 1));
     running.stop().await;
 }
 
 #[tokio::test]
 async fn events_say_that_objects_are_enforced_what_is_wrong_with_them_and_that_it_is_mended() {
-    let world = World::new();
-    world.apply_quickstart();
+    let world = World::quickstart();
     let running = world.start();
     let is_said = |event: &str| world.events().iter().any(|said| said == event);
     world.until("everything is ready", World::is_all_ready).await;
@@ -159,9 +133,7 @@ async fn events_say_that_objects_are_enforced_what_is_wrong_with_them_and_that_i
 
     let taken = json!({"clusterRef": {"name": "fleet"}, "username": "pump-1"});
     world.apply_user("thief", taken);
-    world.server.put(&world.acl_path("pumps"), |acl| {
-        acl["spec"]["rules"][0]["topics"] = json!(["fleet/#/state"]);
-    });
+    world.edit_rule("fleet/#/state");
     world
         .until("the problems are said", |_| {
             is_said("Warning UsernameTaken MqttUser thief")
@@ -179,8 +151,7 @@ async fn events_say_that_objects_are_enforced_what_is_wrong_with_them_and_that_i
 #[tokio::test]
 async fn many_new_users_are_few_events_and_a_sum_and_a_restart_says_nothing() {
     const USERS: usize = 200;
-    let world = World::new();
-    world.apply_quickstart();
+    let world = World::quickstart();
     for number in 0..USERS {
         world.apply_user(&format!("sensor-{number}"), json!({"clusterRef": {"name": "fleet"}}));
     }
@@ -236,14 +207,9 @@ async fn users_and_rules_of_no_cluster_are_told_and_cost_nothing_until_it_is_the
 
 #[tokio::test]
 async fn an_edit_is_not_enforced_while_a_ready_broker_does_not_answer() {
-    let world = World::new();
-    world.apply_quickstart();
-    let running = world.start();
-    world.until("everything is ready", World::is_all_ready).await;
+    let (world, running) = World::ready().await;
     world.brokers.set_up("fleet-2", false);
-    world.server.put(&world.acl_path("pumps"), |acl| {
-        acl["spec"]["rules"][0]["topics"] = json!(["fleet/%u/state"]);
-    });
+    world.edit_rule("fleet/%u/state");
     world
         .until("the rules wait for the silent broker", |world| {
             let acl = world.acl("pumps");
@@ -268,10 +234,7 @@ async fn an_edit_is_not_enforced_while_a_ready_broker_does_not_answer() {
 
 #[tokio::test]
 async fn taking_a_right_away_waits_for_no_new_user() {
-    let world = World::new();
-    world.apply_quickstart();
-    let running = world.start();
-    world.until("everything is ready", World::is_all_ready).await;
+    let (world, running) = World::ready().await;
     world.server.hold("PATCH /api/v1/namespaces/iot/secrets/sensor-");
     for number in 0..50 {
         world.apply_user(&format!("sensor-{number}"), json!({"clusterRef": {"name": "fleet"}}));
@@ -302,10 +265,7 @@ async fn taking_a_right_away_waits_for_no_new_user() {
 
 #[tokio::test]
 async fn a_new_user_costs_three_writes_and_no_question() {
-    let world = World::new();
-    world.apply_quickstart();
-    let running = world.start();
-    world.until("everything is ready", World::is_all_ready).await;
+    let (world, running) = World::ready().await;
     world.server.refuse("GET /api/v1/namespaces/iot/secrets/sensor-");
     world.apply_user("sensor-1", json!({"clusterRef": {"name": "fleet"}}));
     world.until("it is ready", |world| World::is_ready(&world.user("sensor-1"))).await;
@@ -322,8 +282,7 @@ async fn a_new_user_costs_three_writes_and_no_question() {
 
 #[tokio::test]
 async fn a_secret_that_the_operator_does_not_see_is_left_alone() {
-    let world = World::new();
-    world.apply_quickstart();
+    let world = World::quickstart();
     world.server.put("/api/v1/namespaces/iot/secrets/sensor-1-mqtt", |secret| {
         secret["apiVersion"] = json!("v1");
         secret["kind"] = json!("Secret");
@@ -343,10 +302,7 @@ async fn a_secret_that_the_operator_does_not_see_is_left_alone() {
 
 #[tokio::test]
 async fn a_restarted_operator_takes_nothing_from_users_that_it_has_not_looked_at() {
-    let world = World::new();
-    world.apply_quickstart();
-    let running = world.start();
-    world.until("everything is ready", World::is_all_ready).await;
+    let (world, running) = World::ready().await;
     running.stop().await;
     // Its own Secret went while no operator ran, and a new one is slow to come.
     world.delete("/api/v1/namespaces/iot/secrets/pump-1-mqtt");
@@ -362,8 +318,7 @@ async fn a_restarted_operator_takes_nothing_from_users_that_it_has_not_looked_at
 
 #[tokio::test]
 async fn a_given_secret_without_its_label_is_told_apart_from_one_that_is_not_there() {
-    let world = World::new();
-    world.apply_quickstart();
+    let world = World::quickstart();
     let given = |name: &str| {
         json!({"clusterRef": {"name": "fleet"},
             "authentication": {"password": {"secretRef": {"name": name}}}})

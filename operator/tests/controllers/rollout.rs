@@ -12,14 +12,6 @@ use tokio::task::JoinSet;
 
 use super::world::{MISSING_VERSION, Running, World, kubelet};
 
-async fn ready() -> (World, Running) {
-    let world = World::new();
-    world.apply_quickstart();
-    let running = world.start();
-    world.until("everything is ready", World::is_all_ready).await;
-    (world, running)
-}
-
 fn spec(version: &str, mut rollout: Value) -> Value {
     rollout["minimumStable"] = json!("0s");
     json!({"version": version, "rollout": rollout})
@@ -61,7 +53,7 @@ async fn writes_of_passes(world: &World, running: &Running) -> Vec<String> {
 
 #[tokio::test]
 async fn a_revert_leaves_the_spec_survives_a_restart_and_can_be_tried_again() {
-    let (world, running) = ready().await;
+    let (world, running) = World::ready().await;
     let bad = spec(MISSING_VERSION, json!({"progressDeadline": "1s"}));
     world.apply_cluster(bad.clone());
     until_back(&world, 2).await;
@@ -84,7 +76,7 @@ async fn a_revert_leaves_the_spec_survives_a_restart_and_can_be_tried_again() {
 
 #[tokio::test]
 async fn a_paused_plan_can_be_read_and_is_not_written_again_for_each_client() {
-    let (world, running) = ready().await;
+    let (world, running) = World::ready().await;
     assert!(!world.cluster_events().concat().contains("to replace"), "it is new");
     world.brokers.set_connections("fleet-2", 2_000);
     world.apply_cluster(spec("0.2.0", json!({"paused": true})));
@@ -97,7 +89,7 @@ async fn a_paused_plan_can_be_read_and_is_not_written_again_for_each_client() {
 
 #[tokio::test]
 async fn a_refused_skip_leaves_the_running_cluster_in_force() {
-    let (world, running) = ready().await;
+    let (world, running) = World::ready().await;
     world.apply_cluster(spec("0.3.0", json!({})));
     until_reason(&world, "Ready", "VersionSkipRefused").await;
     assert_eq!(writes_of_passes(&world, &running).await, [""; 0]);
@@ -109,7 +101,7 @@ async fn a_refused_skip_leaves_the_running_cluster_in_force() {
 
 #[tokio::test]
 async fn a_downgrade_below_the_feature_level_is_refused_also_after_a_restart() {
-    let (world, running) = ready().await;
+    let (world, running) = World::ready().await;
     world.apply_cluster(spec("0.2.0", json!({})));
     world.until("it is rolled out", World::is_all_ready).await;
     world.brokers.set_feature_level(2);
@@ -223,8 +215,7 @@ async fn ready_waits_until_a_version_is_stable_so_that_a_revert_goes_back_one_ve
 async fn a_start_an_upgrade_and_a_scale_out_warn_nobody_but_a_lost_broker_does() {
     let world = World::with_brokers(4);
     world.apply_quickstart();
-    let running = world.start();
-    world.until("everything is ready", World::is_all_ready).await;
+    let running = world.start_until_ready().await;
     world.brokers.set_connections("fleet-1", 1);
     world.apply_cluster(spec("0.2.0", json!({})));
     until_reason(&world, "Upgrading", "Draining").await;
@@ -252,7 +243,7 @@ async fn a_start_an_upgrade_and_a_scale_out_warn_nobody_but_a_lost_broker_does()
 
 #[tokio::test]
 async fn a_hold_reaches_the_brokers_without_a_number_and_the_status_has_the_level() {
-    let (world, running) = ready().await;
+    let (world, running) = World::ready().await;
     let is_capped = |world: &World| {
         let found = world.server.object("/api/v1/namespaces/iot/configmaps/fleet-config");
         found.unwrap_or_default().to_string().contains("feature_level_max")

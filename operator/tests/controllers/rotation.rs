@@ -126,10 +126,7 @@ pub(super) fn below(company: &SecretData) -> World {
 }
 
 async fn ready() -> (World, Running) {
-    let world = World::new();
-    world.apply_quickstart();
-    let running = world.start();
-    world.until("everything is ready", World::is_all_ready).await;
+    let (world, running) = World::ready().await;
     load(&world, &[0, 1, 2]);
     (world, running)
 }
@@ -235,8 +232,7 @@ async fn a_cluster_moves_below_one_brought_ca_once_its_secret_is_whole_and_devic
 #[tokio::test]
 async fn the_intermediates_below_a_brought_ca_stay_with_the_volumes() {
     let world = below(&company());
-    let running = world.start();
-    world.until("everything is ready", World::is_all_ready).await;
+    let running = world.start_until_ready().await;
     let owners = |world: &World| {
         world.secret("fleet-ca-in-force")["metadata"]["ownerReferences"].as_array().map(Vec::len)
     };

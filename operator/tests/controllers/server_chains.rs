@@ -146,8 +146,7 @@ async fn a_chain_is_ordered_from_cert_manager_and_the_order_goes_with_its_entry(
 
 #[tokio::test]
 async fn a_new_cluster_gets_its_ca_from_cert_manager_but_not_by_acme() {
-    let world = World::new();
-    world.apply_quickstart();
+    let world = World::quickstart();
     world.set_spec("tls", json!({"authority": {"issuerRef": {"name": "company"}}}));
     put_issuer(&world, "acme", "True");
     let running = world.start();
@@ -206,8 +205,7 @@ async fn only_a_cluster_that_names_an_issuer_calls_cert_manager() {
         world.server.refuse(&format!("{method} /apis/cert-manager.io"));
     }
     world.apply_quickstart();
-    let running = world.start();
-    world.until("everything is ready", World::is_all_ready).await;
+    let running = world.start_until_ready().await;
     world.until_at_rest(&running).await;
     assert_eq!(world.server.refusals(), [""; 0]);
     world.set_spec("tls", json!({"authority": {"issuerRef": {"name": "company"}}}));

@@ -162,8 +162,7 @@ fn a_default_never_replaces_an_unreadable_access_setting_of_a_cluster() {
 
 #[tokio::test]
 async fn new_unreadable_objects_grant_nothing_and_an_unreadable_status_does_not_matter() {
-    let world = World::new();
-    world.apply_quickstart();
+    let world = World::quickstart();
     let put = |key, kind, spec| world.server.put(&path(key), |it| fill(it, kind, spec));
     put("cluster/deep", "MqttCluster", json!({"version": "0.1.0", "podTemplate": nested(200)}));
     put("backup/nightly", "MqttBackup", spec("destination: {}, keep: -1"));

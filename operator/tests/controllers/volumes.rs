@@ -28,10 +28,7 @@ fn is_kept(world: &World) -> bool {
 #[tokio::test]
 async fn a_cluster_that_is_deleted_and_applied_again_has_its_volumes_and_its_authority() {
     for is_old in [false, true] {
-        let world = World::new();
-        world.apply_quickstart();
-        let running = world.start();
-        world.until("everything is ready", World::is_all_ready).await;
+        let (world, running) = World::ready().await;
         world.until("volumes and authority are kept", is_kept).await;
         let (id, root) = (cluster_id(&world), world.secret("fleet-ca")["data"].clone());
         let device = world.secret("pump-2-mqtt")["data"].clone();
@@ -102,8 +99,7 @@ async fn the_authority_is_taken_up_although_the_operator_died_right_after_a_swit
 
 #[tokio::test]
 async fn the_authority_goes_with_the_last_volume_and_at_once_where_volumes_are_deleted() {
-    let world = World::new();
-    world.apply_quickstart();
+    let world = World::quickstart();
     let running = world.start();
     world.until("volumes and authority are kept", is_kept).await;
     // The server in memory would keep what a pass under way writes for the deleted cluster.
@@ -131,8 +127,7 @@ async fn the_authority_goes_with_the_last_volume_and_at_once_where_volumes_are_d
 
 #[tokio::test]
 async fn fewer_brokers_than_before_begin_with_all_that_have_a_volume() {
-    let world = World::new();
-    world.apply_quickstart();
+    let world = World::quickstart();
     let running = world.start();
     world.until_at_rest(&running).await;
     world.until("volumes and authority are kept", is_kept).await;
@@ -182,8 +177,7 @@ async fn a_volume_of_another_cluster_is_named_with_the_command_that_helps() {
 
 #[tokio::test]
 async fn a_size_that_the_storage_class_refuses_can_be_taken_back() {
-    let world = World::new();
-    world.apply_quickstart();
+    let world = World::quickstart();
     let running = world.start();
     world.until("volumes and authority are kept", is_kept).await;
     world.until("everything is ready", World::is_all_ready).await;

@@ -54,6 +54,39 @@ impl World {
         Self { server, brokers, ahead: Arc::default(), kubelet }
     }
 
+    /// A world with the quickstart's objects.
+    pub(crate) fn quickstart() -> Self {
+        let world = Self::new();
+        world.apply_quickstart();
+        world
+    }
+
+    /// The quickstart with a running operator, once everything is Ready.
+    pub(crate) async fn ready() -> (Self, Running) {
+        let world = Self::quickstart();
+        let running = world.start_until_ready().await;
+        (world, running)
+    }
+
+    pub(crate) async fn start_until_ready(&self) -> Running {
+        let running = self.start();
+        self.until("everything is ready", Self::is_all_ready).await;
+        running
+    }
+
+    pub(crate) async fn until_deleted(&self, path: &str) {
+        self.until(&format!("{path} is deleted"), |it| it.server.object(path).is_none()).await;
+    }
+
+    /// Writes a Secret with the label that the operator watches.
+    pub(crate) fn put_secret(&self, name: &str, data: Value) {
+        self.server.put(&format!("/api/v1/namespaces/iot/secrets/{name}"), |secret| {
+            (secret["apiVersion"], secret["kind"]) = (json!("v1"), json!("Secret"));
+            secret["metadata"]["labels"] = json!({"mqtt.dunlin.io/watch": "true"});
+            secret["data"] = data;
+        });
+    }
+
     pub(crate) fn start(&self) -> Running {
         let settings = Settings { clock: self.clock(), ..settings() };
         Running::start(self.server.client(), None, &self.brokers, settings)

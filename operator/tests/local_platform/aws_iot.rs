@@ -43,8 +43,7 @@ fn a_folder_of_policies_is_imported_only_with_consent_and_brokers_enforce_it() {
         "{apiVersion: mqtt.dunlin.io/v1alpha1, kind: MqttUser, metadata: {name: thing}, spec: \
          {clusterRef: {name: fleet}, authentication: {x509: {}}, groups: [aws-pumps]}}",
     );
-    desk.up();
-    desk.is_ready_within("60s");
+    desk.up_until_ready();
     for (topic, expected) in [("007/thing/a/b", true), ("007/thing", false), ("007/x/a", false)] {
         let (is_yes, said) = run(&mut desk.ctl(&format!("can thing publish {topic}")));
         assert_eq!(is_yes, expected, "{topic}: {said}");

@@ -150,8 +150,7 @@ fn a_local_cluster_warns_of_its_queues_once_and_says_how_full_it_is() {
     let small = "replicas: 1\n  retained: {bytesMax: 1Gi}\n  \
                  brokerConfig: {limits: {memory_bytes_max: 134217728}}";
     desk.edit("cluster.yaml", "replicas: 3", small);
-    desk.up();
-    desk.is_ready_within("60s");
+    desk.up_until_ready();
     desk.until("the wide table shows the memory", || {
         let table = String::from_utf8(desk.run("get", &["mqc", "-o", "wide"]).stdout).unwrap();
         table.contains("CAPACITY") && table.contains("memory ")

@@ -21,8 +21,7 @@ fn a_ca_near_its_end_is_told_once_and_is_what_breaks_first() {
     desk.write("secret.yaml", &secret.to_string());
     let source = "{name: factory, certificates: {caSecretRef: {name: factory-ca}}}";
     desk.edit("cluster.yaml", "replicas: 3", &format!("replicas: 1\n  authentication: [{source}]"));
-    desk.up();
-    desk.is_ready_within("60s");
+    desk.up_until_ready();
     let place = "in Secret factory-ca, entry ca.crt, expires";
     desk.until_printed(&format!("{place} soon"));
     desk.until("the plugin shows the budget", || {

@@ -13,8 +13,7 @@ fn text(output: &std::process::Output) -> String {
 #[test]
 fn get_prints_as_kubectl_does() {
     let Some(mut desk) = Desk::with_one_broker() else { return };
-    desk.up();
-    desk.is_ready_within("60s");
+    desk.up_until_ready();
     let all = text(&desk.run("get", &[]));
     assert!(all.contains("mqttcluster.mqtt.dunlin.io/fleet"), "{all}");
     assert!(all.contains("mqttacl.mqtt.dunlin.io/pumps"), "{all}");
@@ -41,8 +40,7 @@ fn what_does_not_exist_is_said() {
     let never = desk.run("get", &[]);
     assert!(!never.status.success());
     assert!(text(&never).contains("local up -f DIR"), "{}", text(&never));
-    desk.up();
-    desk.is_ready_within("60s");
+    desk.up_until_ready();
     let kind = desk.run("get", &["pods"]);
     assert!(!kind.status.success() && text(&kind).contains("mqttusers (mqu)"), "{}", text(&kind));
     let name = desk.run("get", &["mqu", "nobody"]);
@@ -78,8 +76,7 @@ fn status_without_an_operator_says_how_to_start_one() {
     let status = desk.run("status", &["--wait", "1s"]);
     assert_eq!(status.status.code(), Some(1));
     assert!(text(&status).contains("local up -f DIR"), "{}", text(&status));
-    desk.up();
-    desk.is_ready_within("60s");
+    desk.up_until_ready();
     desk.stop();
     assert_eq!(desk.run("status", &[]).status.code(), Some(1), "what was Ready is not now");
 }
@@ -87,8 +84,7 @@ fn status_without_an_operator_says_how_to_start_one() {
 #[test]
 fn down_stops_what_runs_and_is_content_when_nothing_does() {
     let Some(mut desk) = Desk::with_one_broker() else { return };
-    desk.up();
-    desk.is_ready_within("60s");
+    desk.up_until_ready();
     let down = desk.run("down", &[]);
     assert!(down.status.success() && text(&down).contains("stopped in"), "{}", text(&down));
     assert_eq!(desk.ended(), Some(0));
@@ -101,8 +97,7 @@ fn down_stops_what_runs_and_is_content_when_nothing_does() {
 #[test]
 fn a_second_operator_on_the_same_state_is_refused() {
     let Some(mut desk) = Desk::with_one_broker() else { return };
-    desk.up();
-    desk.is_ready_within("60s");
+    desk.up_until_ready();
     let manifests = desk.state("../m");
     let second = desk.run("up", &["-f", &manifests.to_string_lossy()]);
     assert!(!second.status.success());

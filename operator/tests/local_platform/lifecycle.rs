@@ -7,8 +7,7 @@ use crate::support::{Desk, is_alive};
 #[test]
 fn the_quickstart_becomes_ready_and_says_what_a_person_needs() {
     let Some(mut desk) = Desk::with_brokers() else { return };
-    desk.up();
-    desk.is_ready_within("60s");
+    desk.up_until_ready();
     desk.until_printed("Ctrl-C stops the brokers");
     let printed = desk.printed();
     for text in
@@ -38,8 +37,7 @@ fn the_quickstart_becomes_ready_and_says_what_a_person_needs() {
 #[test]
 fn starting_again_keeps_everything_and_writes_no_user_anew() {
     let Some(mut desk) = Desk::with_brokers() else { return };
-    desk.up();
-    desk.is_ready_within("60s");
+    desk.up_until_ready();
     let kept = |desk: &Desk| {
         let cluster = desk.ready_cluster();
         let nodes: Vec<_> = cluster["status"]["brokers"]
@@ -62,8 +60,7 @@ fn starting_again_keeps_everything_and_writes_no_user_anew() {
     let user = "objects/default/mqttusers/pump-17.json";
     let (before, at) = (kept(&desk), written(&desk, user));
     desk.stop();
-    desk.up();
-    desk.is_ready_within("60s");
+    desk.up_until_ready();
     assert_eq!(kept(&desk), before);
     assert_eq!(written(&desk, user), at);
 }
@@ -71,8 +68,7 @@ fn starting_again_keeps_everything_and_writes_no_user_anew() {
 #[test]
 fn a_broker_that_is_killed_is_started_again() {
     let Some(mut desk) = Desk::with_brokers() else { return };
-    desk.up();
-    desk.is_ready_within("60s");
+    desk.up_until_ready();
     let victim = desk.broker_pids()[1];
     test_kit::signal("KILL", victim);
     desk.until_printed("was ended by signal 9; starting it again in 500 ms");
@@ -83,22 +79,19 @@ fn a_broker_that_is_killed_is_started_again() {
 #[test]
 fn brokers_do_not_outlive_an_operator_that_is_killed() {
     let Some(mut desk) = Desk::with_brokers() else { return };
-    desk.up();
-    desk.is_ready_within("60s");
+    desk.up_until_ready();
     let pids = desk.broker_pids();
     assert_eq!(pids.len(), 3);
     test_kit::signal("KILL", desk.operator_pid());
     desk.ended();
     desk.until("the brokers to end", || !pids.iter().any(|pid| is_alive(*pid)));
-    desk.up();
-    desk.is_ready_within("60s");
+    desk.up_until_ready();
 }
 
 #[test]
 fn the_leader_is_stopped_last_and_the_exit_code_is_0() {
     let Some(mut desk) = Desk::with_brokers() else { return };
-    desk.up();
-    desk.is_ready_within("60s");
+    desk.up_until_ready();
     test_kit::signal("INT", desk.operator_pid());
     assert_eq!(desk.ended(), Some(0));
     // The last status names the leader that the operator knew when it stopped.
@@ -116,8 +109,7 @@ fn the_leader_is_stopped_last_and_the_exit_code_is_0() {
 #[test]
 fn a_lost_disk_comes_back_under_another_identity() {
     let Some(mut desk) = Desk::with_brokers() else { return };
-    desk.up();
-    desk.is_ready_within("60s");
+    desk.up_until_ready();
     let identity = |desk: &Desk| {
         desk.ready_cluster()["status"]["brokers"][2]["nodeID"]
             .as_str()
@@ -127,8 +119,7 @@ fn a_lost_disk_comes_back_under_another_identity() {
     let before = identity(&desk);
     desk.stop();
     std::fs::remove_dir_all(desk.state("data/fleet-2")).unwrap();
-    desk.up();
-    desk.is_ready_within("60s");
+    desk.up_until_ready();
     assert_ne!(identity(&desk), before);
     assert!(desk.printed().contains("is no member any more: LostDisk"), "{}", desk.printed());
 }
@@ -136,8 +127,7 @@ fn a_lost_disk_comes_back_under_another_identity() {
 #[test]
 fn a_damaged_authority_is_named_and_what_is_there_serves_on() {
     let Some(mut desk) = Desk::with_brokers() else { return };
-    desk.up();
-    desk.is_ready_within("60s");
+    desk.up_until_ready();
     let before = desk.ready_cluster()["status"]["policy"]["revision"].clone();
     assert!(before.is_string(), "{before}");
     desk.stop();
@@ -157,8 +147,7 @@ fn a_damaged_authority_is_named_and_what_is_there_serves_on() {
     });
     desk.stop();
     std::fs::write(desk.state("secrets/fleet-ca/root.crt"), ca).unwrap();
-    desk.up();
-    desk.is_ready_within("60s");
+    desk.up_until_ready();
 }
 
 #[test]

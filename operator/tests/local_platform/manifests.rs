@@ -5,8 +5,7 @@ use crate::support::{Desk, is_alive};
 #[test]
 fn edits_additions_and_deletions_are_enforced_and_told_in_one_line_each() {
     let Some(mut desk) = Desk::with_brokers() else { return };
-    desk.up();
-    desk.is_ready_within("60s");
+    desk.up_until_ready();
     desk.until_printed("Ctrl-C stops");
     let revision = |desk: &Desk| desk.object("mqa", "pumps")["status"]["revision"].clone();
     let before = revision(&desk);
@@ -38,8 +37,7 @@ fn edits_additions_and_deletions_are_enforced_and_told_in_one_line_each() {
 #[test]
 fn a_bad_manifest_says_what_to_change_and_stops_nothing_else() {
     let Some(mut desk) = Desk::with_one_broker() else { return };
-    desk.up();
-    desk.is_ready_within("60s");
+    desk.up_until_ready();
     desk.edit("users.yaml", "password: {}", "password: {}\n    x509: {}");
     desk.until_printed("authentication takes exactly one of password and x509");
     desk.edit("acl.yaml", "telemetry", "measurements");
@@ -131,8 +129,7 @@ fn an_older_version_runs_with_the_program_and_a_newer_one_becomes_a_condition() 
     let Some(mut desk) = Desk::with_brokers_after("export DUNLIN_VERSION=7.2.0") else { return };
     let head = "apiVersion: mqtt.dunlin.io/v1alpha1\nkind: MqttCluster\nmetadata: {name: fleet}";
     desk.write("cluster.yaml", &format!("{head}\nspec: {{version: 0.1.0, replicas: 1}}\n"));
-    desk.up();
-    desk.is_ready_within("60s");
+    desk.up_until_ready();
     let status = &desk.object("mqc", "fleet")["status"];
     assert!(status["version"] == "7.2.0" && status["targetVersion"].is_null(), "{status}");
     desk.edit("cluster.yaml", "version: 0.1.0", "version: 7.3.0");
@@ -147,8 +144,7 @@ fn an_older_version_runs_with_the_program_and_a_newer_one_becomes_a_condition() 
 #[test]
 fn brokers_are_added_and_removed_while_the_others_run_on() {
     let Some(mut desk) = Desk::with_brokers() else { return };
-    desk.up();
-    desk.is_ready_within("60s");
+    desk.up_until_ready();
     let before = desk.broker_pids();
     desk.edit("cluster.yaml", "replicas: 3", "replicas: 5");
     desk.until_printed("MqttCluster fleet changed (cluster.yaml): in force after ");
@@ -178,8 +174,7 @@ fn brokers_are_added_and_removed_while_the_others_run_on() {
 fn another_configuration_restarts_the_brokers_one_at_a_time() {
     let Some(mut desk) = Desk::with_brokers() else { return };
     desk.edit("cluster.yaml", "replicas: 3", "replicas: 3\n  rollout: {minimumStable: 1s}");
-    desk.up();
-    desk.is_ready_within("60s");
+    desk.up_until_ready();
     let before = desk.broker_pids();
     desk.edit("cluster.yaml", "rollout:", "sessions: {inflightMax: 50}\n  rollout:");
     desk.until_printed("MqttCluster fleet changed (cluster.yaml): in force after ");
@@ -194,8 +189,7 @@ fn another_configuration_restarts_the_brokers_one_at_a_time() {
 #[test]
 fn a_deleted_cluster_stops_its_brokers_and_comes_back_with_all_it_had() {
     let Some(mut desk) = Desk::with_brokers() else { return };
-    desk.up();
-    desk.is_ready_within("60s");
+    desk.up_until_ready();
     let id = desk.object("mqc", "fleet")["status"]["clusterID"].clone();
     let text = "apiVersion: mqtt.dunlin.io/v1alpha1\nkind: MqttCluster\nmetadata: {name: fleet}\nspec: {version: 0.1.0, replicas: 3}\n";
     desk.remove("cluster.yaml");
@@ -210,8 +204,7 @@ fn a_deleted_cluster_stops_its_brokers_and_comes_back_with_all_it_had() {
 #[test]
 fn a_user_that_is_deleted_and_made_again_has_a_status_of_its_own() {
     let Some(mut desk) = Desk::with_one_broker() else { return };
-    desk.up();
-    desk.is_ready_within("60s");
+    desk.up_until_ready();
     desk.until_printed("Ctrl-C stops");
     let users = std::fs::read_to_string(desk.manifest("users.yaml")).unwrap();
     desk.remove("users.yaml");
@@ -233,8 +226,7 @@ fn a_user_that_is_deleted_and_made_again_has_a_status_of_its_own() {
 #[test]
 fn credentials_of_a_user_that_was_deleted_while_nothing_ran_go_and_a_slip_keeps_them() {
     let Some(mut desk) = Desk::with_brokers() else { return };
-    desk.up();
-    desk.is_ready_within("60s");
+    desk.up_until_ready();
     desk.stop();
     let password = desk.read("secrets/pump-17-mqtt/password");
     let manifests = ["cluster.yaml", "acl.yaml", "users.yaml"];
@@ -253,8 +245,7 @@ fn credentials_of_a_user_that_was_deleted_while_nothing_ran_go_and_a_slip_keeps_
     test_kit::signal("TERM", desk.operator_pid());
     desk.ended();
     manifests.iter().zip(&texts).for_each(|(name, text)| desk.write(name, text));
-    desk.up();
-    desk.is_ready_within("60s");
+    desk.up_until_ready();
     assert_eq!(desk.read("secrets/pump-17-mqtt/password"), password);
     desk.stop();
 

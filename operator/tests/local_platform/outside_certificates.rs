@@ -44,8 +44,7 @@ fn a_device_connects_with_its_own_key_and_a_name_gets_its_own_chain() {
     desk.write("files.yaml", &secret("tls.key"));
     desk.write("devices.yaml", USERS);
     desk.edit("cluster.yaml", "replicas: 3", SPEC);
-    desk.up();
-    desk.is_ready_within("60s");
+    desk.up_until_ready();
     desk.until_printed(
         "spec.tls.authority.issuerRef, spec.tls.serverCertificates[].issuerRef, \
          spec.authentication[].certificates.issuerRef mean nothing",

@@ -31,8 +31,7 @@ fn the_commands_find_the_source_and_the_groups() {
     desk.write("secret.yaml", &secret);
     desk.write("staff.yaml", ACL);
     desk.edit("cluster.yaml", "replicas: 3", &spec);
-    desk.up();
-    desk.is_ready_within("60s");
+    desk.up_until_ready();
     for (line, is_yes, part) in [
         // No cache has ann yet.
         ("export ann", true, "\"topics\": [\n    \"desk/ann\""),

@@ -37,8 +37,7 @@ async fn unreadable_users_and_acls_keep_the_records_of_a_real_broker_including_q
     let Some(mut desk) = Desk::with_one_broker() else { return };
     desk.edit("users.yaml", "password: {}", LIMITS);
     desk.edit("acl.yaml", "pump}}\n  rules:", &format!("pump}}}}\n    {DENY}"));
-    desk.up();
-    desk.is_ready_within("60s");
+    desk.up_until_ready();
     let facts = ClusterFacts { cluster_id: "01KABCDEF".into(), ..ClusterFacts::default() };
     let cluster = validate(&decode(&desk.ready_cluster()).unwrap(), &facts).unwrap();
     let compile = |driver: &mut Driver, user: &Value, acl: &Value| {

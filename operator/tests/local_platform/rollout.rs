@@ -11,8 +11,7 @@ fn new_settings_wait_for_their_window_and_go_back_when_the_broker_refuses_them()
         return;
     };
     desk.edit("cluster.yaml", "replicas: 3", "replicas: 1");
-    desk.up();
-    desk.is_ready_within("60s");
+    desk.up_until_ready();
     let says = |type_: &str, text: &str| {
         desk.until(text, || desk.condition("mqc", "fleet", type_).1.contains(text));
     };

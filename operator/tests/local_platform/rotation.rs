@@ -69,8 +69,7 @@ impl Device {
 #[test]
 fn a_device_with_the_old_root_and_certificate_connects_until_the_user_retires_them() {
     let Some(mut desk) = desk() else { return };
-    desk.up();
-    desk.is_ready_within("60s");
+    desk.up_until_ready();
     let (old, pids) = (Device::new(&desk), desk.broker_pids());
     assert_eq!(old.admitted(), 3);
 
@@ -125,8 +124,7 @@ fn a_brought_ca_is_replaced_in_phases_and_a_half_written_secret_changes_nothing(
     assert!(made.status.success(), "{made:?}");
     give(&desk, company.path(), "rsa.crt", "rsa.key");
     set_authority(&desk, &json!({"secretName": "plant"}));
-    desk.up();
-    desk.is_ready_within("60s");
+    desk.up_until_ready();
     let old = Device::new(&desk);
     assert_eq!(old.admitted(), 3);
 
@@ -151,8 +149,7 @@ fn a_brought_ca_is_replaced_in_phases_and_a_half_written_secret_changes_nothing(
 #[test]
 fn a_write_of_the_authority_that_was_interrupted_is_finished_at_the_next_start() {
     let Some(mut desk) = Desk::with_one_broker() else { return };
-    desk.up();
-    desk.is_ready_within("60s");
+    desk.up_until_ready();
     desk.stop();
     let files = std::fs::read_dir(desk.state("secrets/fleet-ca")).unwrap();
     let names = files.map(|file| file.unwrap().file_name().into_string().unwrap());

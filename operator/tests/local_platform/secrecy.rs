@@ -67,8 +67,7 @@ fn a_password_is_in_its_secret_and_nowhere_else() {
              ---\napiVersion: v1\nkind: Secret\nmetadata: {{name: chosen}}\nstringData: {{password: {CHOSEN}}}\n"
         ),
     );
-    desk.up();
-    desk.is_ready_within("60s");
+    desk.up_until_ready();
     let generated = desk.read("secrets/pump-17-mqtt/password");
     assert!(generated.len() >= 16 && desk.read("secrets/chosen-mqtt/password") == CHOSEN);
     // An edit, a refusal and a restart have been written about, too.
@@ -81,8 +80,7 @@ fn a_password_is_in_its_secret_and_nowhere_else() {
     }
     desk.edit("users.yaml", "password: {}\n    x509: {}", "password: {}");
     desk.stop();
-    desk.up();
-    desk.is_ready_within("60s");
+    desk.up_until_ready();
     for password in [generated.as_str(), CHOSEN] {
         assert_eq!(places(&desk, password), Vec::<String>::new());
     }
@@ -91,8 +89,7 @@ fn a_password_is_in_its_secret_and_nowhere_else() {
 #[test]
 fn a_secret_that_is_no_yaml_is_told_without_what_is_in_it() {
     let Some(mut desk) = Desk::with_one_broker() else { return };
-    desk.up();
-    desk.is_ready_within("60s");
+    desk.up_until_ready();
     for (name, rest) in [
         ("open.yaml", format!("stringData: {{password: {CHOSEN}\n")),
         ("twice.yaml", format!("stringData: {{password: {CHOSEN}, password: {CHOSEN}}}\n")),

@@ -105,7 +105,13 @@ impl Desk {
         self.start(command, &manifests);
     }
 
-    /// The same, with one more option.
+    /// The same, and waits until everything is Ready.
+    pub(crate) fn up_until_ready(&mut self) {
+        self.up();
+        self.is_ready_within("60s");
+    }
+
+    /// `local up` with one more option.
     pub(crate) fn up_with(&mut self, option: &str) {
         let manifests = self.dir.path().join("m");
         let mut command = self.command("up");

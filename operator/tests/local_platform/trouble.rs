@@ -21,8 +21,7 @@ impl Drop for Hung {
 fn running(replicas: u8) -> Option<Desk> {
     let mut desk = Desk::with_brokers()?;
     desk.edit("cluster.yaml", "replicas: 3", &format!("replicas: {replicas}"));
-    desk.up();
-    desk.is_ready_within("60s");
+    desk.up_until_ready();
     Some(desk)
 }
 

@@ -6,6 +6,13 @@ use jiff::{SignedDuration, Timestamp};
 use super::simulated::{Roll, seconds};
 use super::{HaltReason, NextStep, Readiness, RestartReason, WaitReason};
 
+/// Settled brokers whose spec now has another version.
+fn upgrade(brokers: usize, version: &str) -> Roll {
+    let mut roll = Roll::settled(brokers);
+    roll.want_version(version);
+    roll
+}
+
 fn restarted(step: &NextStep) -> &str {
     match step {
         NextStep::Restart { broker, .. } => broker,
@@ -27,8 +34,7 @@ fn brokers_that_run_what_is_wanted_are_left_alone() {
 
 #[test]
 fn followers_are_restarted_highest_ordinal_first() {
-    let mut roll = Roll::settled(3);
-    roll.want_version("0.2.0");
+    let roll = upgrade(3, "0.2.0");
     let step = roll.next_step();
     let reason = RestartReason::VersionChanged;
     assert_eq!(step, NextStep::Restart { broker: "b-2".to_owned(), reason });
@@ -36,8 +42,7 @@ fn followers_are_restarted_highest_ordinal_first() {
 
 #[test]
 fn the_leader_hands_over_and_goes_last() {
-    let mut roll = Roll::settled(3);
-    roll.want_version("0.2.0");
+    let mut roll = upgrade(3, "0.2.0");
     let taken = roll.run_to_the_end();
     assert_eq!(taken, ["b-2", "b-1", "transfer from b-0", "b-0"]);
 }
@@ -55,10 +60,8 @@ fn leadership_goes_to_a_broker_that_is_up_to_date() {
 
 #[test]
 fn the_next_broker_waits_until_the_last_one_has_been_ready_for_a_while() {
-    let mut roll = Roll::settled(3);
-    roll.want_version("0.2.0");
-    let step = roll.next_step();
-    roll.take(&step);
+    let mut roll = upgrade(3, "0.2.0");
+    roll.take(&roll.next_step());
     assert_eq!(wait_reason(&roll.next_step()), WaitReason::BrokerNotSettled);
     roll.pass(seconds(5));
     roll.becomes_ready(2);
@@ -72,8 +75,7 @@ fn the_next_broker_waits_until_the_last_one_has_been_ready_for_a_while() {
 
 #[test]
 fn a_broker_that_does_not_enforce_the_policy_holds_the_roll() {
-    let mut roll = Roll::settled(3);
-    roll.want_version("0.2.0");
+    let mut roll = upgrade(3, "0.2.0");
     roll.wanted.policy_revision = Some("r2".to_owned());
     let step = roll.next_step();
     assert_eq!(wait_reason(&step), WaitReason::BrokerNotSettled);
@@ -82,16 +84,14 @@ fn a_broker_that_does_not_enforce_the_policy_holds_the_roll() {
 
 #[test]
 fn a_broker_that_has_not_caught_up_holds_the_roll() {
-    let mut roll = Roll::settled(3);
-    roll.want_version("0.2.0");
+    let mut roll = upgrade(3, "0.2.0");
     roll.cluster.brokers[1].matched = 3;
     assert_eq!(wait_reason(&roll.next_step()), WaitReason::BrokerNotSettled);
 }
 
 #[test]
 fn a_broker_that_is_gone_holds_the_roll() {
-    let mut roll = Roll::settled(3);
-    roll.want_version("0.2.0");
+    let mut roll = upgrade(3, "0.2.0");
     roll.brokers[1].is_running = false;
     roll.cluster.brokers[1].is_up = false;
     roll.cluster.elect();
@@ -100,18 +100,15 @@ fn a_broker_that_is_gone_holds_the_roll() {
 
 #[test]
 fn a_paused_roll_restarts_nothing() {
-    let mut roll = Roll::settled(3);
-    roll.want_version("0.2.0");
+    let mut roll = upgrade(3, "0.2.0");
     roll.settings.is_paused = true;
     assert_eq!(wait_reason(&roll.next_step()), WaitReason::Paused);
 }
 
 #[test]
 fn a_version_that_does_not_start_stops_the_roll_after_one_broker() {
-    let mut roll = Roll::settled(3);
-    roll.want_version("9.9.9");
-    let step = roll.next_step();
-    roll.take(&step);
+    let mut roll = upgrade(3, "9.9.9");
+    roll.take(&roll.next_step());
     roll.brokers[2].failure = Some("ErrImagePull: not found".to_owned());
     let NextStep::Halt { broker, reason, message } = roll.next_step() else { panic!() };
     assert_eq!((broker.as_str(), reason), ("b-2", HaltReason::BrokerNotReady));
@@ -121,10 +118,8 @@ fn a_version_that_does_not_start_stops_the_roll_after_one_broker() {
 
 #[test]
 fn a_broker_that_stays_unready_stops_the_roll_at_the_deadline() {
-    let mut roll = Roll::settled(3);
-    roll.want_version("0.2.0");
-    let step = roll.next_step();
-    roll.take(&step);
+    let mut roll = upgrade(3, "0.2.0");
+    roll.take(&roll.next_step());
     roll.pass(SignedDuration::from_secs(299));
     assert_eq!(wait_reason(&roll.next_step()), WaitReason::BrokerNotSettled);
     roll.pass(seconds(1));
@@ -133,15 +128,12 @@ fn a_broker_that_stays_unready_stops_the_roll_at_the_deadline() {
 
 #[test]
 fn setting_the_old_version_back_replaces_the_broken_broker_at_once() {
-    let mut roll = Roll::settled(3);
-    roll.want_version("9.9.9");
-    let step = roll.next_step();
-    roll.take(&step);
+    let mut roll = upgrade(3, "9.9.9");
+    roll.take(&roll.next_step());
     roll.brokers[2].failure = Some("ErrImagePull: not found".to_owned());
     roll.want_version("0.1.0");
     assert_eq!(restarted(&roll.next_step()), "b-2");
-    let step = roll.next_step();
-    roll.take(&step);
+    roll.take(&roll.next_step());
     roll.becomes_ready(2);
     roll.pass(seconds(10));
     assert_eq!(roll.next_step(), NextStep::Done);
@@ -149,8 +141,7 @@ fn setting_the_old_version_back_replaces_the_broken_broker_at_once() {
 
 #[test]
 fn broken_brokers_are_replaced_without_waiting_for_each_other() {
-    let mut roll = Roll::settled(3);
-    roll.want_version("0.2.0");
+    let mut roll = upgrade(3, "0.2.0");
     for at in 0..3 {
         roll.crashes(at, "CrashLoopBackOff");
     }
@@ -163,8 +154,7 @@ fn broken_brokers_are_replaced_without_waiting_for_each_other() {
 
 #[test]
 fn brokers_that_are_unready_during_an_election_are_not_taken_for_broken() {
-    let mut roll = Roll::settled(3);
-    roll.want_version("0.2.0");
+    let mut roll = upgrade(3, "0.2.0");
     roll.cluster.leader = None;
     for broker in &mut roll.brokers {
         broker.readiness = Readiness::Unready(roll.now);
@@ -175,8 +165,7 @@ fn brokers_that_are_unready_during_an_election_are_not_taken_for_broken() {
 
 #[test]
 fn a_broken_broker_that_the_quorum_needs_is_not_restarted() {
-    let mut roll = Roll::settled(3);
-    roll.want_version("0.2.0");
+    let mut roll = upgrade(3, "0.2.0");
     roll.crashes(2, "CrashLoopBackOff");
     roll.brokers[2].version = "0.2.0".to_owned();
     roll.brokers[1].readiness = Readiness::Unready(Timestamp::UNIX_EPOCH);
@@ -186,8 +175,7 @@ fn a_broken_broker_that_the_quorum_needs_is_not_restarted() {
 
 #[test]
 fn a_single_broker_is_restarted_without_a_transfer() {
-    let mut roll = Roll::settled(1);
-    roll.want_version("0.2.0");
+    let roll = upgrade(1, "0.2.0");
     assert_eq!(restarted(&roll.next_step()), "b-0");
 }
 
@@ -223,8 +211,7 @@ fn a_drain_ends_when_its_broker_is_not_to_be_restarted_any_more() {
     let mut roll = Roll::settled(3);
     roll.cluster.brokers[2].connections = 25;
     roll.want_version("0.2.0");
-    let step = roll.next_step();
-    roll.take(&step);
+    roll.take(&roll.next_step());
     roll.settings.is_paused = true;
     let end = NextStep::EndDrain { broker: "b-2".to_owned() };
     assert_eq!(roll.next_step(), end);
@@ -274,24 +261,20 @@ fn a_broker_that_leaves_counts_while_it_votes() {
 
 #[test]
 fn nothing_is_restarted_while_the_membership_changes() {
-    let mut roll = Roll::settled(3);
-    roll.want_version("0.2.0");
+    let mut roll = upgrade(3, "0.2.0");
     roll.wanted.is_membership_aligned = false;
     assert_eq!(wait_reason(&roll.next_step()), WaitReason::MembershipChanging);
 }
 
 #[test]
 fn a_changed_wish_in_the_middle_changes_what_is_out_of_date() {
-    let mut roll = Roll::settled(3);
-    roll.want_version("0.2.0");
-    let step = roll.next_step();
-    roll.take(&step);
+    let mut roll = upgrade(3, "0.2.0");
+    roll.take(&roll.next_step());
     roll.becomes_ready(2);
     roll.pass(seconds(10));
     roll.want_version("0.1.0");
     assert_eq!(restarted(&roll.next_step()), "b-2");
-    let step = roll.next_step();
-    roll.take(&step);
+    roll.take(&roll.next_step());
     roll.becomes_ready(2);
     roll.pass(seconds(10));
     assert_eq!(roll.next_step(), NextStep::Done);
@@ -299,8 +282,7 @@ fn a_changed_wish_in_the_middle_changes_what_is_out_of_date() {
 
 #[test]
 fn the_plan_lists_every_step_with_its_reason_and_what_the_first_waits_for() {
-    let mut roll = Roll::settled(3);
-    roll.want_version("0.2.0");
+    let mut roll = upgrade(3, "0.2.0");
     roll.settings.is_paused = true;
     roll.cluster.brokers[2].connections = 4_000;
     let steps = roll.plan();
