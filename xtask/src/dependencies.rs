@@ -104,6 +104,7 @@ pub(crate) fn check(root: &Path, breaches: &mut Vec<String>) -> Result<()> {
         let folder = Path::new(manifest).parent().context("a manifest lies in a folder")?;
         let sources = Sources::read(folder)?;
         breaches.extend(crate::profile::inactive_assertions(&workspace, name, &sources.all));
+        breaches.extend(crate::profile::test_targets(&package, folder)?);
         let dependencies = package["dependencies"].as_array().context("cargo metadata")?;
         for dependency in dependencies {
             let wanted = dependency["name"].as_str().context("cargo metadata: dependency")?;

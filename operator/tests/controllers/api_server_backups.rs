@@ -21,7 +21,7 @@ use operator_pki::SecretData;
 use serde_json::{Value, json};
 use tokio::process::{Child, Command};
 
-use crate::api_server::{World, clients, wait};
+use super::api_server::{World, clients, wait};
 
 const OPERATOR: &str = env!("CARGO_BIN_EXE_mqtt-operator");
 

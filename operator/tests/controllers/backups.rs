@@ -3,7 +3,7 @@
 use operator_api::backup::{Destination, ENDPOINTS_ANNOTATION};
 use serde_json::json;
 
-use crate::world::{World, fill};
+use super::world::{World, fill};
 
 const NIGHTLY: &str = "/apis/mqtt.dunlin.io/v1alpha1/namespaces/iot/mqttbackups/nightly";
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use mock_api::MockApi;
 use serde_json::{Value, json};
 
-use crate::world::{Running, World};
+use super::world::{Running, World};
 
 const GROUP: &str = "/apis/monitoring.coreos.com/v1";
 const MONITOR: &str = "/apis/monitoring.coreos.com/v1/namespaces/iot/podmonitors/fleet";

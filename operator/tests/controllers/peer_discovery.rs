@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::world::World;
+use super::world::World;
 
 const ROLE: &str = "/apis/rbac.authorization.k8s.io/v1/namespaces/iot/roles/fleet-peer-discovery";
 const BINDING: &str =

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::support::{Desk, OPERATOR};
+use super::support::{Desk, OPERATOR};
 
 const POLICY: &str = r#"{"Version": "2012-10-17", "Statement": [
     {"Effect": "Allow", "Action": "iot:Publish", "Resource":

@@ -1,6 +1,6 @@
 //! Programs in the broker's place that don't do what a broker does.
 
-use crate::support::Desk;
+use super::support::Desk;
 
 #[test]
 fn a_broker_that_crashes_is_started_again_later_and_later_and_its_log_is_shown() {

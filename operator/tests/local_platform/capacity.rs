@@ -5,7 +5,7 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::support::{Desk, OPERATOR, broker};
+use super::support::{Desk, OPERATOR, broker};
 
 const FLEET: &str = "--devices 50000 --rate 0.1 --payload 512 --qos 1 --offline 10%";
 

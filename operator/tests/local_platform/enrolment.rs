@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::support::Desk;
+use super::support::Desk;
 
 const ACL: &str = "{apiVersion: mqtt.dunlin.io/v1alpha1, kind: MqttAcl, metadata: {name: devices}, \
     spec: {clusterRef: {name: fleet}, subjects: [{group: devices}], \

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use operator_pki::{AuthorityRequest, Purpose, ensure_authority};
 use serde_json::json;
 
-use crate::support::Desk;
+use super::support::Desk;
 
 #[test]
 fn a_ca_near_its_end_is_told_once_and_is_what_breaks_first() {

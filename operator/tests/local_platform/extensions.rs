@@ -3,8 +3,8 @@
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use broker_policy::records::Digest;
 
-use crate::pipelines::apply;
-use crate::support::Desk;
+use super::pipelines::apply;
+use super::support::Desk;
 
 pub(super) const FIELDS: &str =
     "topics: [fleet/+/telemetry/flow], limits: {timeout: 120s, fuel: 100000}";

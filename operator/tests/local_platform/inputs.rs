@@ -2,8 +2,8 @@
 
 use std::process::Command;
 
-use crate::extensions::{FIELDS, refusing, until_refused};
-use crate::support::{Desk, OPERATOR};
+use super::extensions::{FIELDS, refusing, until_refused};
+use super::support::{Desk, OPERATOR};
 
 fn manifest(kind: &str, spec: &str) -> String {
     format!(

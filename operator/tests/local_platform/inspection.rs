@@ -1,6 +1,6 @@
 //! `get`, `status` and `down` beside a running operator and without one.
 
-use crate::support::Desk;
+use super::support::Desk;
 
 fn text(output: &std::process::Output) -> String {
     format!(

@@ -2,7 +2,7 @@
 
 use std::os::unix::fs::PermissionsExt as _;
 
-use crate::support::{Desk, is_alive};
+use super::support::{Desk, is_alive};
 
 #[test]
 fn the_quickstart_becomes_ready_and_says_what_a_person_needs() {

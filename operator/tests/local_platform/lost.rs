@@ -1,6 +1,6 @@
 //! Folders that devices depend on are removed from the state folder.
 
-use crate::support::Desk;
+use super::support::Desk;
 
 #[test]
 fn a_removed_ca_is_replaced_only_on_the_users_word_and_a_removed_password_is_told() {

@@ -1,6 +1,6 @@
 //! Edits while it runs: enforced when they are good, said what to change when they are not.
 
-use crate::support::{Desk, is_alive};
+use super::support::{Desk, is_alive};
 
 #[test]
 fn edits_additions_and_deletions_are_enforced_and_told_in_one_line_each() {

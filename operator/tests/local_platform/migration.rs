@@ -1,5 +1,4 @@
 //! `import` and `export` with files as people have them.
-#![allow(clippy::unwrap_used, reason = "a test ends where something unexpected happens")]
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use serde_json::json;
 
-use crate::support::Desk;
+use super::support::Desk;
 
 const FILES: &str = "key='-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes'
     openssl req -new $key -keyout device.key -out tls.csr -subj /CN=unknown

@@ -2,7 +2,7 @@
 
 use test_servers::{DATABASE, PASSWORD, Postgres, USER, hash};
 
-use crate::support::Desk;
+use super::support::Desk;
 
 const ACL: &str = "{apiVersion: mqtt.dunlin.io/v1alpha1, kind: MqttAcl, metadata: {name: staff}, \
     spec: {clusterRef: {name: fleet}, subjects: [{group: staff}], \

@@ -2,7 +2,7 @@
 
 use test_servers::{DATABASE, PASSWORD, Postgres, USER};
 
-use crate::support::Desk;
+use super::support::Desk;
 
 const RULE: &str = r#"sql: 'SELECT topic, int(payload) AS number FROM "fleet/+/telemetry/#"',
     actions: [{sink: {name: db, statement: 'INSERT INTO flows VALUES (${topic}, ${number})'}}]"#;

@@ -11,7 +11,7 @@ use operator_core::policy::{UserCredential, UserInput};
 use operator_core::rights::{Driver, RetrySchedule};
 use serde_json::{Value, json};
 
-use crate::support::Desk;
+use super::support::Desk;
 
 const LIMITS: &str = "password: {}
   groups: [pumps]

@@ -1,6 +1,6 @@
 //! Windows and reverts with real brokers.
 
-use crate::support::Desk;
+use super::support::Desk;
 
 #[test]
 fn new_settings_wait_for_their_window_and_go_back_when_the_broker_refuses_them() {

@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 
-use crate::support::Desk;
+use super::support::Desk;
 
 fn desk() -> Option<Desk> {
     if !test_kit::has(&["openssl", "mosquitto_pub"]) {

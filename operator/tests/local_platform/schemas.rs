@@ -1,7 +1,7 @@
 //! A schema from a ConfigMap in laptop mode, with a real broker.
 
-use crate::pipelines::apply;
-use crate::support::Desk;
+use super::pipelines::apply;
+use super::support::Desk;
 
 fn passes(desk: &Desk, payload: &str) -> bool {
     let line = format!("publish -u pump-17 fleet/pump-17/telemetry/flow {payload}");

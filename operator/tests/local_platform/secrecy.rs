@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 
-use crate::support::Desk;
+use super::support::Desk;
 
 const CHOSEN: &str = "tea-at-five-with-lemon";
 

@@ -1,6 +1,6 @@
 //! `mqtt-operator ctl` and backups, while brokers hang and people make mistakes.
 
-use crate::support::Desk;
+use super::support::Desk;
 
 /// A process that hangs until this is dropped.
 struct Hung(u32);

@@ -67,7 +67,7 @@ impl Program {
 
     /// Tests that wait need more threads than cores, and the largest program must not end last.
     fn threads(&self, cores: usize) -> usize {
-        if self.waits { cores + 1 + self.tests / 300 } else { cores }
+        if self.waits { cores + 1 + self.tests / 250 } else { cores }
     }
 
     fn count(&self) -> Result<usize> {

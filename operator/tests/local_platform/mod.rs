@@ -1,7 +1,5 @@
 //! `mqtt-operator local` as people use it: the program itself, real brokers where they are built, broken ones from scripts.
 
-#![expect(clippy::unwrap_used, reason = "a test ends where something fails")]
-
 mod support;
 
 mod aws_iot;
