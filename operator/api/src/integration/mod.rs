@@ -1,7 +1,5 @@
 //! The kinds that take messages elsewhere: sinks, rules and bridges. Pure.
 
-#![expect(clippy::duplicated_attributes, reason = "several printed columns have the same type")]
-
 mod any;
 pub mod bridge;
 pub mod rule;

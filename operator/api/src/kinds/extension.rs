@@ -1,7 +1,5 @@
 //! `MqttExtension`: a WebAssembly module that the brokers call at their hooks. Pure.
 
-#![expect(clippy::duplicated_attributes, reason = "several printed columns have the same type")]
-
 use std::collections::BTreeMap;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;

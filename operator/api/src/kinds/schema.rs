@@ -1,7 +1,5 @@
 //! `MqttSchema`: what the payloads of some topics must look like. Pure.
 
-#![expect(clippy::duplicated_attributes, reason = "several printed columns have the same type")]
-
 use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};

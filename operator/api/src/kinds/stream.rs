@@ -1,7 +1,5 @@
 //! `MqttStream`: messages that clients can read again. Pure.
 
-#![expect(clippy::duplicated_attributes, reason = "several printed columns have the same type")]
-
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::CustomResource;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};

@@ -1,7 +1,7 @@
 //! The schemas of a trial: from files, or from the cluster.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context as _, Error, Result, anyhow, ensure};
