@@ -1,5 +1,6 @@
 //! Accepts the connections of the admin port and of the console. Bounded in number, and each in the time that it may take.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,9 +8,10 @@ use axum::Extension;
 use broker_admin_api::AdminRole;
 use broker_config::{ClientCertificates, Console};
 use broker_services::http::{
-    ACCEPT_PAUSE, ConnectionError, HANDSHAKE_TIMEOUT, OPEN_HEAD_TIMEOUT, RequestPermit,
-    RequestPermits, requests,
+    self, ConnectionError, HANDSHAKE_TIMEOUT, OPEN_HEAD_TIMEOUT, RequestPermit, RequestPermits,
+    requests,
 };
+use futures::FutureExt as _;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
@@ -44,11 +46,11 @@ pub type Frontend = fn(axum::Router, Option<Console>) -> axum::Router;
 
 /// What the connections of one port share.
 struct Port {
+    is_tls: bool,
     router: axum::Router,
     context: AdminContext,
     /// For connections without a certificate.
     head_timeout: Duration,
-    handshakes: RequestPermits,
     open: RequestPermits,
     proven: RequestPermits,
     certified: Semaphore,
@@ -57,20 +59,18 @@ struct Port {
 /// Serves the admin API on `listener` until the future is dropped.
 pub(super) async fn serve(listener: TcpListener, context: AdminContext, front: Frontend) {
     let port = Arc::new(Port {
+        is_tls: true,
         router: front(routes(context.clone()), None),
         context,
         head_timeout: OPEN_HEAD_TIMEOUT,
-        handshakes: RequestPermits::new(HANDSHAKES_MAX),
         open: RequestPermits::new(OPEN_CONNECTIONS_MAX),
         proven: RequestPermits::new(PROVEN_CONNECTIONS_MAX),
         certified: Semaphore::new(ADMIN_CONNECTIONS_MAX),
     });
-    loop {
-        let socket = accept(&listener).await;
-        // A broker without these has no admin port.
-        let Some(config) = port.context.tls.admin() else { return };
-        port.take(socket, Some(config.into()));
-    }
+    let handle = |socket, address, permit| {
+        connection(socket, address, port.context.tls.admin(), Arc::clone(&port), permit)
+    };
+    http::serve("admin", listener, HANDSHAKES_MAX, None, handle).await;
 }
 
 /// Serves the console on `listener` until the future is dropped. It asks for no certificates.
@@ -82,89 +82,47 @@ pub async fn serve_console(
 ) {
     // An ingress may publish this port.
     let context = AdminContext { metrics_need_viewer: true, ..context };
-    let is_tls = console.tls;
     let port = Arc::new(Port {
+        is_tls: console.tls,
         router: front(routes(context.clone()), Some(console)),
         context,
         // Proxies keep idle connections for a minute, and fail a request if one closes under it.
         head_timeout: HEAD_TIMEOUT,
-        handshakes: RequestPermits::new(HANDSHAKES_MAX),
         open: RequestPermits::new(CONSOLE_CONNECTIONS_MAX),
         proven: RequestPermits::new(CONSOLE_CONNECTIONS_MAX),
         certified: Semaphore::new(0),
     });
-    loop {
-        let socket = accept(&listener).await;
-        if !is_tls {
-            port.take(socket, None);
-        } else if let Some(tls) =
-            port.context.tls.listeners().for_listener(ClientCertificates::None)
-        {
-            port.take(socket, Some(Arc::clone(tls).into()));
-        }
-    }
+    let handle = |socket, address, permit| {
+        let tls = port.context.tls.listeners().for_listener(ClientCertificates::None).cloned();
+        connection(socket, address, tls, Arc::clone(&port), permit)
+    };
+    http::serve("console", listener, HANDSHAKES_MAX, None, handle).await;
 }
 
-/// Serves numbers and health in plain HTTP until the future is dropped.
+/// Serves metrics and health checks in plain HTTP until the future is dropped.
 pub(super) async fn serve_open(listener: TcpListener, context: AdminContext) {
-    let permits = RequestPermits::new(OPEN_CONNECTIONS_MAX);
     let router = open_routes(context);
-    loop {
-        let socket = accept(&listener).await;
-        let (router, mut place) = (router.clone(), permits.take());
-        tokio::spawn(async move {
-            let served = tokio::select! {
-                served = requests(socket, router, OPEN_HEAD_TIMEOUT) => served,
-                () = place.lost() => Err("newer connections need the place".into()),
-            };
-            if let Err(error) = served {
-                tracing::debug!(%error, "metrics connection ended");
-            }
-        });
-    }
-}
-
-async fn accept(listener: &TcpListener) -> TcpStream {
-    loop {
-        match listener.accept().await {
-            Ok((socket, _)) => return socket,
-            Err(error) => {
-                tracing::warn!(%error, "a port of the admin API or of metrics can't accept");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
-            }
-        }
-    }
-}
-
-impl Port {
-    /// Serves a connection in a task of its own.
-    fn take(self: &Arc<Self>, socket: TcpStream, tls: Option<TlsAcceptor>) {
-        let (port, place) = (Arc::clone(self), self.handshakes.take());
-        tokio::spawn(async move {
-            if let Err(error) = connection(socket, tls, &port, place).await {
-                tracing::debug!(%error, "admin connection ended");
-            }
-        });
-    }
+    let handle = |socket, _, permit: RequestPermit| {
+        let served = requests(socket, router.clone(), OPEN_HEAD_TIMEOUT);
+        async { permit.run(served).await? }
+    };
+    http::serve("metrics", listener, OPEN_CONNECTIONS_MAX, None, handle).await;
 }
 
 async fn connection(
     socket: TcpStream,
-    tls: Option<TlsAcceptor>,
-    port: &Port,
-    mut place: RequestPermit,
+    address: IpAddr,
+    tls: Option<Arc<rustls::ServerConfig>>,
+    port: Arc<Port>,
+    permit: RequestPermit,
 ) -> Result<(), ConnectionError> {
-    socket.set_nodelay(true)?;
-    let address = Some(socket.peer_addr()?.ip().to_canonical());
-    let Some(acceptor) = tls else {
-        drop(place);
+    let (address, port) = (Some(address), &*port);
+    if !port.is_tls {
+        drop(permit);
         return serve_peer(socket, port, Peer::new(address, None)).await;
-    };
-    let stream = tokio::select! {
-        stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, acceptor.accept(socket)) => stream??,
-        () = place.lost() => return Err("newer connections wait for their handshake".into()),
-    };
-    drop(place);
+    }
+    let handshake = TlsAcceptor::from(tls.ok_or("there is no server certificate")?).accept(socket);
+    let stream = permit.run(tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake)).await???;
     // The verifier has checked the chain against the admin intermediate, where there is one.
     let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
     let certificate = leaf.and_then(|leaf| Certificate::read(leaf, &port.context.facts.cluster_id));
@@ -187,7 +145,7 @@ async fn serve_peer(
     }
     tokio::select! {
         served = served => served,
-        () = displaced(port, &peer) => Err("newer connections need the place".into()),
+        displaced = displaced(port, &peer) => displaced,
     }
 }
 
@@ -197,12 +155,10 @@ pub(super) fn with_peer(router: &axum::Router, peer: Arc<Peer>) -> axum::Router 
 }
 
 /// Holds a place until it is lost. Once the peer has proved a role, strangers can't take it.
-async fn displaced(port: &Port, peer: &Peer) {
-    let mut place = port.open.take();
-    tokio::select! {
-        biased;
-        () = peer.is_proven.notified() => place = port.proven.take(),
-        () = place.lost() => return,
-    }
-    place.lost().await;
+async fn displaced(port: &Port, peer: &Peer) -> Result<(), ConnectionError> {
+    let mut proven = std::pin::pin!(peer.is_proven.notified());
+    let waited = port.open.take().run(&mut proven).await;
+    // Authentication wins if both happen at once.
+    waited.or_else(|error| proven.now_or_never().ok_or(error))?;
+    port.proven.take().run(std::future::pending()).await
 }

@@ -92,7 +92,7 @@ impl HttpApi {
         address: Option<SocketAddr>,
     ) {
         let origin = Origin { listener, address: address.map(|own| own.ip().to_canonical()) };
-        let (api, mut place) = (Arc::clone(self), self.permits.take());
+        let (api, permit) = (Arc::clone(self), self.permits.take());
         let served = async move {
             match socket {
                 ClientSocket::Tcp(tcp) => api.serve(TcpStream::from_std(tcp)?, origin).await,
@@ -101,11 +101,8 @@ impl HttpApi {
             }
         };
         tokio::spawn(async move {
-            tokio::select! {
-                served = served => if let Err(error) = served {
-                    tracing::debug!(%error, "a connection to the HTTP API ended");
-                },
-                () = place.lost() => {}
+            if let Ok(Err(error)) = permit.run(served).await {
+                tracing::debug!(%error, "a connection to the HTTP API ended");
             }
         });
     }

@@ -2,10 +2,9 @@
 //!
 //! Handshakes and signatures run on that one thread, so they take at most one core and delay no worker.
 
-use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -14,19 +13,19 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::task::{AbortHandle, JoinSet};
+use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
 
 use super::desk::{Desk, Peer};
 use super::files::{EnrolmentFileError, Files};
 use super::http::answer;
+use crate::http::{ConnectionError, RequestPermit, serve};
 use crate::side_thread;
 use broker_cluster::records::Records;
 use broker_cluster::threads::Gate;
 use broker_process::sync::lock;
 use broker_tls::enrolment::server_config;
-use broker_tls::{TlsClock, TlsStore, WATCH_INTERVAL};
+use broker_tls::{TlsStore, WATCH_INTERVAL};
 
 /// Longest life of a connection, which carries one request.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
@@ -35,8 +34,6 @@ const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
 const CROWDED_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longest head of a request.
 const HEAD_BYTES_MAX: usize = 16 * 1024;
-/// Pause after the system had no file descriptor left.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Why the endpoint cannot be opened.
 #[derive(Debug)]
@@ -82,14 +79,14 @@ impl Endpoint {
         gate: &Gate,
         records: Option<Records>,
     ) -> io::Result<SocketAddr> {
-        let places = Places::new(self.config.limits.connections);
+        let connections_max = self.config.limits.connections as usize;
         let desk = Desk::new(self.config, self.files, Arc::clone(tls), gate.clone(), records);
         let desk = Mutex::new(desk);
         let shared = Shared { desk, tls: Arc::clone(tls), is_tls13_only: self.is_tls13_only };
         let shared = Arc::new(shared);
         let serve = move |listener| async move {
             tokio::select! {
-                () = accept(listener, &shared, places) => {}
+                () = accept(listener, &shared, connections_max) => {}
                 () = watch(&shared.desk) => {}
             }
         };
@@ -113,64 +110,22 @@ async fn watch(desk: &Mutex<Desk>) {
     }
 }
 
-/// The places of connections. A crowd waits its turn, and a client that stalls loses its place.
-struct Places {
-    free: Arc<Semaphore>,
-    /// Since when, on the steady clock. Oldest first.
-    taken: VecDeque<(Duration, AbortHandle)>,
-}
-
-impl Places {
-    fn new(count: u32) -> Self {
-        Self { free: Arc::new(Semaphore::new(count as usize)), taken: VecDeque::new() }
-    }
-
-    async fn take(&mut self, clock: &dyn TlsClock) -> Option<OwnedSemaphorePermit> {
-        self.taken.retain(|(_, task)| !task.is_finished());
-        let mut place = std::pin::pin!(Arc::clone(&self.free).acquire_owned());
-        if let Some((since, oldest)) = self.taken.front()
-            && self.free.available_permits() == 0
-        {
+async fn accept(listener: TcpListener, shared: &Arc<Shared>, connections_max: usize) {
+    let handle = |socket, address, permit: RequestPermit| {
+        let (clock, shared) = (Arc::clone(shared.tls.clock()), Arc::clone(shared));
+        let deadline = clock.steady() + CONNECTION_TIMEOUT;
+        async move {
             tokio::select! {
-                biased;
-                place = &mut place => return place.ok(),
-                () = clock.until(*since + CROWDED_TIMEOUT) => oldest.abort(),
+                ended = permit.run(connection(socket, address, shared)) => Ok::<_, ConnectionError>(ended??),
+                () = clock.until(deadline) => Ok(()),
             }
         }
-        place.await.ok()
-    }
+    };
+    let grace = Some((CROWDED_TIMEOUT, &**shared.tls.clock()));
+    serve("enrolment", listener, connections_max, grace, handle).await;
 }
 
-async fn accept(listener: TcpListener, shared: &Arc<Shared>, mut places: Places) {
-    loop {
-        let socket = match listener.accept().await {
-            Ok((socket, _)) => socket,
-            Err(error) => {
-                tracing::warn!(%error, "the port of enrolment can't accept");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
-                continue;
-            }
-        };
-        let clock = Arc::clone(shared.tls.clock());
-        let (place, shared) = (places.take(&*clock).await, Arc::clone(shared));
-        let since = clock.steady();
-        let task = tokio::spawn(async move {
-            let _place = place;
-            let ended = tokio::select! {
-                ended = connection(socket, shared) => ended,
-                () = clock.until(since + CONNECTION_TIMEOUT) => Ok(()),
-            };
-            if let Err(error) = ended {
-                tracing::debug!(%error, "a connection to the port of enrolment ended");
-            }
-        });
-        places.taken.push_back((since, task.abort_handle()));
-    }
-}
-
-async fn connection(socket: TcpStream, shared: Arc<Shared>) -> io::Result<()> {
-    socket.set_nodelay(true)?;
-    let address = socket.peer_addr()?.ip().to_canonical();
+async fn connection(socket: TcpStream, address: IpAddr, shared: Arc<Shared>) -> io::Result<()> {
     let config = server_config(&shared.tls, shared.is_tls13_only);
     let config = config.ok_or_else(|| io::Error::other("there is no server certificate"))?;
     let stream = TlsAcceptor::from(config).accept(socket).await?;

@@ -2,18 +2,23 @@
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
+use std::future::poll_fn;
 use std::sync::Mutex;
-
-use tokio::sync::oneshot;
+use std::task::Poll;
+use std::time::Duration;
 
 use broker_process::sync::lock;
+use broker_tls::TlsClock;
+use tokio::sync::oneshot;
+
+use super::ConnectionError;
 
 /// At most so many connections; where one more comes, the oldest has to go. So whoever opens many
 /// and leaves them can't keep others out.
 pub struct RequestPermits {
     max: usize,
-    /// Oldest first. Dropping a sender takes the place away.
-    taken: Mutex<VecDeque<oneshot::Sender<Infallible>>>,
+    /// Oldest first, with the end of their grace periods. Dropping a sender revokes the permit.
+    taken: Mutex<VecDeque<(Duration, oneshot::Sender<Infallible>)>>,
 }
 
 impl RequestPermits {
@@ -24,13 +29,33 @@ impl RequestPermits {
 
     /// A place, if need be the one of the oldest connection.
     pub fn take(&self) -> RequestPermit {
+        self.take_protected(Duration::ZERO)
+    }
+
+    /// Like [`Self::take`], but revokes a permit only after it has been held for `grace`.
+    pub(super) async fn wait(&self, grace: Duration, clock: &dyn TlsClock) -> RequestPermit {
+        let vacancy = poll_fn(|context| {
+            let mut taken = lock(&self.taken);
+            taken.retain_mut(|(_, sender)| sender.poll_closed(context).is_pending());
+            if taken.len() < self.max { Poll::Ready(()) } else { Poll::Pending }
+        });
+        let oldest = || lock(&self.taken).front().map_or(Duration::ZERO, |(until, _)| *until);
+        tokio::select! {
+            biased;
+            () = vacancy => {}
+            () = async { clock.until(oldest()).await } => {}
+        }
+        self.take_protected(clock.steady() + grace)
+    }
+
+    fn take_protected(&self, protected_until: Duration) -> RequestPermit {
         let (sender, receiver) = oneshot::channel();
         let mut taken = lock(&self.taken);
         if taken.len() >= self.max {
-            taken.retain(|sender| !sender.is_closed());
+            taken.retain(|(_, sender)| !sender.is_closed());
         }
         while taken.len() >= self.max && taken.pop_front().is_some() {}
-        taken.push_back(sender);
+        taken.push_back((protected_until, sender));
         RequestPermit(receiver)
     }
 }
@@ -39,9 +64,12 @@ impl RequestPermits {
 pub struct RequestPermit(oneshot::Receiver<Infallible>);
 
 impl RequestPermit {
-    /// Waits until a newer connection has the place.
-    pub async fn lost(&mut self) {
-        let _ = (&mut self.0).await;
+    /// Runs `work` and releases the permit. Fails if a newer connection takes the permit first.
+    pub async fn run<T>(self, work: impl Future<Output = T>) -> Result<T, ConnectionError> {
+        tokio::select! {
+            output = work => Ok(output),
+            _ = self.0 => Err("closed to admit a newer connection".into()),
+        }
     }
 }
 
