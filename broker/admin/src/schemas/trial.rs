@@ -5,11 +5,12 @@ use axum::extract::State;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use broker_admin_api::{
-    DecodeRequest, Decoded, InferRequest, Inferred, Reason, RuleSample, SchemaDefinition,
-    SchemaFormat, SchemaMistake, SchemaTestRequest, SchemaTestResult,
+    DecodeRequest, Decoded, InferRequest, Inferred, Reason, RuleSample, SchemaFormat,
+    SchemaMistake, SchemaTestRequest, SchemaTestResult,
 };
-use broker_config::{ProtobufSchema, SchemaSpec, SchemaText, SchemaVersion, SparkplugSchema};
-use broker_schema::{Mistake, Schema, format_name};
+use broker_config::SchemaSpec;
+use broker_schema::dry_run::{next_version, try_draft};
+use broker_schema::{Mistake, format_name};
 use broker_sql::Meter;
 
 use super::missing;
@@ -52,51 +53,6 @@ pub(super) async fn test(
             Ok(Json(SchemaTestResult { error, ..SchemaTestResult::default() }))
         }
     }
-}
-
-/// A draft of Protobuf gets the imports and settings of the newest version in that format.
-fn next_version(spec: &SchemaSpec, definition: SchemaDefinition) -> SchemaVersion {
-    let SchemaDefinition { format, source, message } = definition;
-    let highest = spec.versions.iter().map(|version| version.version).max().unwrap_or(0);
-    let mut next = SchemaVersion { version: highest.saturating_add(1), ..SchemaVersion::default() };
-    match format {
-        SchemaFormat::JsonSchema => next.json_schema = Some(SchemaText { source, file: None }),
-        SchemaFormat::Avro => next.avro = Some(SchemaText { source, file: None }),
-        SchemaFormat::SparkplugB => next.sparkplug_b = Some(SparkplugSchema::default()),
-        SchemaFormat::Protobuf => {
-            let earlier = spec.versions.iter().filter(|version| version.protobuf.is_some());
-            let newest = earlier.max_by_key(|version| version.version);
-            let newest = newest.and_then(|version| version.protobuf.clone()).unwrap_or_default();
-            let descriptor_set = String::new();
-            next.protobuf = Some(ProtobufSchema { source, message, descriptor_set, ..newest });
-        }
-    }
-    next
-}
-
-/// Judges the last version of the spec.
-fn try_draft(
-    spec: &SchemaSpec,
-    before: Option<&Schema>,
-    samples: &Samples,
-) -> Result<SchemaTestResult, Mistake> {
-    let versions = spec.versions.last().cloned().into_iter().collect();
-    let (name, topics) = (spec.name.clone(), spec.topics.clone());
-    let alone = SchemaSpec { name, topics, versions, ..SchemaSpec::default() };
-    let draft = Schema::compile(&alone).map_err(|error| error.mistake)?;
-    let misfit = |(topic, payload): &(String, Vec<u8>)| draft.check(topic, payload).err();
-    let misfits =
-        samples.iter().map(|sample| Some(misfit(sample)?.reason().reveal().to_owned())).collect();
-    let mut result = SchemaTestResult { misfits, warnings: draft.doubts(), ..Default::default() };
-    let Some(before) = before else { return Ok(result) };
-    match Schema::compile(spec).and_then(|whole| whole.compatibility(Some(before))) {
-        Ok(warnings) => {
-            let known = before.compatibility(None).unwrap_or_default();
-            result.warnings = warnings.into_iter().filter(|it| !known.contains(it)).collect();
-        }
-        Err(error) => result.incompatible = Some(error.mistake.to_string()),
-    }
-    Ok(result)
 }
 
 pub(super) async fn infer(body: Body<InferRequest>) -> Answer<Inferred> {

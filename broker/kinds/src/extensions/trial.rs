@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use broker_core::router::Message;
-use broker_extension::{Answer, Deed, Ending, Event, Field, Guest, Hook, Nowhere, Setup};
+use broker_extension::{Answer, Deed, DryRun, Event, Field, Hook, Nowhere, Setup};
 use broker_policy::realm::name_of;
 use broker_redact::Sensitive;
 
@@ -61,24 +61,16 @@ fn try_one(extension: &Extension, event: &mut Box<Event>) -> (String, Outcome) {
         return ("it is not loaded, so its hook fails".into(), Outcome::Unavailable);
     };
     let real = &extension.setup;
-    let setup = Setup {
-        spec: real.spec.clone(),
-        secrets: real.secrets.clone(),
-        journal: Arc::default(),
-        outside: Arc::new(Nowhere::at(real.now_ms())),
-        limits: real.limits,
-    };
+    let outside = Arc::new(Nowhere::at(real.now_ms()));
+    let mut setup = Setup::isolated(real.spec.clone(), real.secrets.clone(), outside);
+    setup.limits = real.limits;
     let (before, mut called) = (message_of(event, Default::default()), None);
     let mut fetch = |request: &broker_extension::Request| {
         called = Some(request.server.authority.clone());
         Err("a trial sends no request".to_owned())
     };
-    let ending =
-        Guest::new(&**program, Arc::new(setup)).map_err(Sensitive::from).and_then(|mut guest| {
-            guest.call(&mut Event::new(Hook::Start), &mut fetch).answer?;
-            let Ending { answer, deeds } = guest.call(event, &mut fetch);
-            Ok((answer?, deeds))
-        });
+    let run = DryRun::of(&**program, setup, event, &mut fetch).map_err(Sensitive::from);
+    let ending = run.and_then(|DryRun { ending, .. }| Ok((ending.answer?, ending.deeds)));
     // The payload is the caller's own, but the secrets are not.
     let shown = |text: &Sensitive| {
         if real.secrets.is_empty() { text.reveal().to_owned() } else { text.to_string() }

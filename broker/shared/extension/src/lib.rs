@@ -10,6 +10,7 @@
 pub mod abi;
 mod answer;
 mod breaker;
+mod dry_run;
 mod event;
 mod guest;
 mod host;
@@ -17,7 +18,6 @@ mod journal;
 mod record;
 #[cfg(test)]
 mod reference_test;
-mod rehearsal;
 mod services;
 mod setup;
 mod store;
@@ -26,12 +26,12 @@ mod web;
 
 pub use abi::{Field, Hook, Hooks, Number};
 pub use answer::{Answer, Deed, Publication};
+pub use dry_run::{DryRun, Nowhere, rehearse};
 pub use event::{Attributes, Event, items};
 pub use guest::{Ending, Entry, Guest, Instance, Program, Progress, Step};
 pub use host::{Halt, Host};
 pub use journal::Journal;
 pub use record::{ExtensionRecord, MODULE_BYTES_MAX, ModuleFacts, Piece};
-pub use rehearsal::{Nowhere, rehearse};
 pub use setup::{Outside, Setup};
 pub use web::{BODY_BYTES_MAX, Request, Response, Server};
 

@@ -11,6 +11,7 @@ mod checks;
 mod codecs;
 mod compatibility;
 mod divert;
+pub mod dry_run;
 mod fill;
 mod format;
 mod infer;

@@ -6,10 +6,9 @@ use std::sync::PoisonError;
 use anyhow::{Error, Result};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use broker_admin_api::ExtensionTally;
 use broker_config::ExtensionLimits;
 use broker_extension::{
-    Answer as Verdict, Deed, Ending, Event, Field, Hook, Number, Request, items,
+    Answer as Verdict, Deed, DryRun, Event, Field, Hook, Number, Request, items,
 };
 use serde_json::{Map, Value, json};
 
@@ -25,16 +24,12 @@ pub(super) struct Exchange {
 
 /// The end of the hook's call, or of a start that has failed.
 pub(super) struct Outcome {
-    pub(super) ending: Ending,
+    pub(super) run: DryRun,
     pub(super) event: Box<Event>,
     pub(super) exchanges: Vec<Exchange>,
     /// The topics whose retained messages it has asked for.
     pub(super) retained: BTreeSet<String>,
-    pub(super) tally: ExtensionTally,
     pub(super) limits: ExtensionLimits,
-    pub(super) fuel: u64,
-    pub(super) start_fuel: u64,
-    pub(super) memory_bytes: usize,
 }
 
 /// Lines for a reader, and the same as fields.
@@ -140,7 +135,7 @@ impl Outcome {
 
     fn verdict(&self) -> (&'static str, bool) {
         let is_login = matches!(self.event.hook(), Hook::Authenticate | Hook::Authorise);
-        match self.ending.answer {
+        match self.run.ending.answer {
             Ok(Verdict::Pass) if is_login => ("undecided", false),
             Ok(Verdict::Pass) if self.is_changed() => ("changed", true),
             Ok(Verdict::Pass) => ("passed", true),
@@ -157,7 +152,7 @@ impl Outcome {
         let (mut facts, event) = (Facts::default(), &*self.event);
         facts.add("Hook", "hook", Some(event.hook().name()));
         facts.add("Verdict", "verdict", Some(self.verdict().0));
-        match &self.ending.answer {
+        match &self.run.ending.answer {
             Ok(Verdict::Refuse(code, reason)) => {
                 facts.lines.push(("Code", format!("{:#04x} {code:?}", code.as_u8())));
                 facts.field("code", json!(code.as_u8()));
@@ -172,7 +167,7 @@ impl Outcome {
             Ok(_) => {}
             Err(why) => facts.field("error", json!(why.reveal())),
         }
-        facts.deeds(&self.ending.deeds)?;
+        facts.deeds(&self.run.ending.deeds)?;
         self.add_services(&mut facts);
         Ok(facts)
     }
@@ -195,13 +190,13 @@ impl Outcome {
             .lines
             .extend(attributes.iter().map(|(name, it)| ("Attribute", format!("{name}={it}"))));
         facts.field("attributes", json!(attributes));
-        let metrics = &self.tally.metrics;
+        let metrics = &self.run.tally.metrics;
         facts
             .lines
             .extend(metrics.iter().map(|(name, value)| ("Metric", format!("{name}={value}"))));
         facts.field("metrics", json!(metrics));
         let mut log = Vec::new();
-        for line in self.tally.log.iter().rev() {
+        for line in self.run.tally.log.iter().rev() {
             facts.lines.push(("Log", format!("{}: {}", level(line.level), line.text)));
             log.push(json!({"level": line.level, "text": line.text}));
         }
@@ -210,7 +205,7 @@ impl Outcome {
 
     /// `needs` are the grants that a manifest must give.
     pub(super) fn answer(&self, needs: Option<Map<String, Value>>) -> Result<Answer> {
-        let Self { fuel, start_fuel, memory_bytes, limits, .. } = self;
+        let Self { run: DryRun { fuel: (start_fuel, fuel), memory_bytes, .. }, limits, .. } = self;
         let mut all = self.facts()?;
         let start = match self.event.hook() {
             Hook::Start => String::new(),
@@ -230,7 +225,8 @@ impl Outcome {
             all.field("needs", Value::Object(needs));
         }
         let mut text = facts(all.lines);
-        if self.tally.log.iter().any(|line| line.text.ends_with("is not listed in allow.http")) {
+        if self.run.tally.log.iter().any(|line| line.text.ends_with("is not listed in allow.http"))
+        {
             text += "A test calls no server: --http URL STATUS BODY gives an answer.\n";
         }
         Ok(Answer { text, json: Value::Object(all.fields), is_yes: self.verdict().1 })

@@ -5,15 +5,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Error, Result, bail, ensure};
-use broker_admin_api::ExtensionLine;
 use broker_config::{ExtensionGrants, ExtensionSpec};
 use broker_extension::{
-    Deed, Event, Field, Guest, Hook, Hooks, Nowhere, Outside, Program, Request, Response, Setup,
+    Deed, DryRun, Event, Field, Hook, Hooks, Nowhere, Program, Request, Response, Setup,
 };
 use http::StatusCode;
 use jiff::Timestamp;
-use mqtt_protocol::codec::DecodeLimits;
-use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
 use url::{Position, Url};
 
@@ -87,12 +84,12 @@ pub(super) fn test(args: &TestArgs, is_json: bool) -> Result<bool> {
     let now_ms = Timestamp::now().as_millisecond().unsigned_abs();
     let trial = Trial { program, now_ms, secrets, retained, answers, sample };
     let outcome = trial.run(spec.clone())?;
-    let needs = match (args.file.first(), &outcome.ending.answer) {
+    let needs = match (args.file.first(), &outcome.run.ending.answer) {
         (None, Ok(_)) => Some(trial.needs(&spec, &outcome)?),
         _ => None,
     };
     let is_yes = outcome.answer(needs)?.print(is_json)?;
-    outcome.ending.answer.map(|_| is_yes).map_err(|why| Error::msg(why.reveal().to_owned()))
+    outcome.run.ending.answer.map(|_| is_yes).map_err(|why| Error::msg(why.reveal().to_owned()))
 }
 
 fn answers(words: &[String]) -> Result<Vec<(Url, Response)>> {
@@ -134,39 +131,6 @@ fn choose(wanted: Option<Hook>, hooks: Hooks) -> Result<Hook> {
     }
 }
 
-/// A world with the retained messages of the command line.
-struct World {
-    nowhere: Nowhere,
-    retained: BTreeMap<String, String>,
-    /// The topics that were asked for.
-    read: Mutex<BTreeSet<String>>,
-}
-
-impl Outside for World {
-    fn broker(&self) -> &str {
-        self.nowhere.broker()
-    }
-
-    fn is_leader(&self) -> bool {
-        true
-    }
-
-    fn now_ns(&self) -> u64 {
-        self.nowhere.now_ns()
-    }
-
-    fn random(&self, bytes: &mut [u8]) -> bool {
-        self.nowhere.random(bytes)
-    }
-
-    fn retained(&self, topic: &str) -> Option<Vec<u8>> {
-        self.read.lock().insert(topic.to_owned());
-        self.retained.get(topic).map(|payload| payload.clone().into())
-    }
-
-    fn log(&self, _: &str, _: &ExtensionLine) {}
-}
-
 /// Each run of it has the same clock and the same randomness.
 struct Trial<'a> {
     program: Arc<dyn Program>,
@@ -180,17 +144,11 @@ struct Trial<'a> {
 impl Trial<'_> {
     /// Starts a new instance, and calls the hook.
     fn run(&self, spec: ExtensionSpec) -> Result<Outcome> {
-        let (nowhere, retained) = (Nowhere::at(self.now_ms), self.retained.clone());
-        let world = Arc::new(World { nowhere, retained, read: Mutex::default() });
-        let setup = Arc::new(Setup {
-            spec,
-            secrets: self.secrets.clone(),
-            journal: Arc::default(),
-            outside: world.clone(),
-            limits: DecodeLimits::default(),
-        });
-        let mut guest = Guest::new(&*self.program, setup.clone()).map_err(Error::msg)?;
-        let (mut event, mut exchanges) = (Event::new(Hook::Start), Vec::new());
+        let mut world = Nowhere::at(self.now_ms);
+        (world.retained, world.requested) = (self.retained.clone(), Some(Default::default()));
+        let (world, limits) = (Arc::new(world), spec.limits);
+        let setup = Setup::isolated(spec, self.secrets.clone(), Arc::clone(&world));
+        let (mut event, mut exchanges) = (self.sample.event(), Vec::new());
         let mut fetch = |request: &Request| {
             let scheme = if request.server.has_tls { "https" } else { "http" };
             let url = format!("{scheme}://{}{}", request.server.authority, request.target());
@@ -201,24 +159,12 @@ impl Trial<'_> {
             exchanges.push(Exchange { request: request.clone(), url, status });
             response.ok_or(missing)
         };
-        let mut ending = guest.call(&mut event, &mut fetch);
-        let start_fuel = guest.fuel();
-        if ending.answer.is_ok() && self.sample.hook != Hook::Start {
-            event = self.sample.event();
-            ending = guest.call(&mut event, &mut fetch);
+        let run = DryRun::of(&*self.program, setup, &mut event, &mut fetch).map_err(Error::msg)?;
+        if !run.has_started || self.sample.hook == Hook::Start {
+            event = Event::new(Hook::Start);
         }
-        let retained = world.read.lock().clone();
-        Ok(Outcome {
-            ending,
-            event,
-            exchanges,
-            retained,
-            tally: setup.journal.tally(true),
-            limits: setup.spec.limits,
-            fuel: guest.fuel(),
-            start_fuel,
-            memory_bytes: guest.memory_bytes(),
-        })
+        let retained = world.requested.as_ref().and_then(|it| Some(it.lock().ok()?.clone()));
+        Ok(Outcome { run, event, exchanges, retained: retained.unwrap_or_default(), limits })
     }
 
     /// The `allow` of a manifest under which this sample has this outcome.
@@ -231,7 +177,7 @@ impl Trial<'_> {
             self.run(spec).and_then(|other| other.facts()).map(|facts| facts != seen)
         };
         let (mut publish, mut disconnects) = (BTreeSet::<&str>::new(), false);
-        for deed in &outcome.ending.deeds {
+        for deed in &outcome.run.ending.deeds {
             match deed {
                 Deed::Publish(message) => publish.extend(message.text(Field::Topic)),
                 Deed::Disconnect(_) => disconnects = true,
@@ -245,7 +191,7 @@ impl Trial<'_> {
         });
         let grants = [
             ("log", json!(misses(|allow| allow.log = false)?)),
-            ("metrics", json!(!outcome.tally.metrics.is_empty())),
+            ("metrics", json!(!outcome.run.tally.metrics.is_empty())),
             ("attributes", json!(misses(|allow| allow.attributes = false)?)),
             ("logins", json!(matches!(self.sample.hook, Hook::Authenticate | Hook::Authorise))),
             ("disconnect", json!(disconnects)),

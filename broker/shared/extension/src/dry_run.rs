@@ -1,0 +1,135 @@
+//! Runs a module without side effects: for `extension test`, the admin API, and before it is applied.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+
+use broker_admin_api::{ExtensionLine, ExtensionTally};
+use broker_config::ExtensionSpec;
+use mqtt_protocol::codec::DecodeLimits;
+
+use crate::abi::Hook;
+use crate::event::Event;
+use crate::guest::{Ending, Guest, Program, Step};
+use crate::setup::{Outside, Setup};
+use crate::web::{Request, Response};
+
+/// A world without a broker. Each look at its clock takes a microsecond, and its randomness is none.
+#[derive(Debug, Default)]
+pub struct Nowhere {
+    now_ns: AtomicU64,
+    /// The payloads of retained messages, by topic.
+    pub retained: BTreeMap<String, String>,
+    /// The topics that the module has looked up. `None` disables lookups.
+    pub requested: Option<Mutex<BTreeSet<String>>>,
+}
+
+impl Nowhere {
+    /// Its clock starts at this time, in Unix milliseconds.
+    #[must_use]
+    pub fn at(now_ms: u64) -> Self {
+        Self { now_ns: AtomicU64::new(now_ms * 1_000_000), ..Self::default() }
+    }
+}
+
+impl Outside for Nowhere {
+    fn broker(&self) -> &str {
+        "test"
+    }
+
+    fn is_leader(&self) -> bool {
+        true
+    }
+
+    fn now_ns(&self) -> u64 {
+        self.now_ns.fetch_add(1_000, Relaxed)
+    }
+
+    fn random(&self, bytes: &mut [u8]) -> bool {
+        bytes.fill_with(|| (self.now_ns().wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 56) as u8);
+        true
+    }
+
+    fn retained(&self, topic: &str) -> Option<Vec<u8>> {
+        self.requested.as_ref()?.lock().ok()?.insert(topic.to_owned());
+        self.retained.get(topic).map(|payload| payload.clone().into())
+    }
+
+    fn log(&self, _: &str, _: &ExtensionLine) {}
+}
+
+/// Runs the module's start with these settings and secrets. A start that calls HTTP, or that may fail for
+/// lack of a retained message, counts as good: only a broker can tell.
+///
+/// # Errors
+/// Why no broker could start it.
+pub fn rehearse(
+    program: &dyn Program,
+    spec: &ExtensionSpec,
+    secrets: BTreeMap<String, Vec<u8>>,
+    now_ms: u64,
+) -> Result<(), String> {
+    let setup = Setup::isolated(spec.clone(), secrets, Arc::new(Nowhere::at(now_ms)));
+    let (mut guest, mut start) = (Guest::new(program, Arc::new(setup))?, Event::new(Hook::Start));
+    loop {
+        match guest.advance(&mut start, u64::MAX) {
+            Step::Needs(_) => {}
+            Step::Ended(ending) if spec.allow.retained.is_empty() => {
+                return ending.answer.map(drop).map_err(|why| match why.is_redacted() {
+                    true => format!("{why}; the command `extension test` shows the full text"),
+                    false => why.to_string(),
+                });
+            }
+            Step::Requests(_) | Step::Ended(_) => return Ok(()),
+        }
+    }
+}
+
+impl Setup {
+    /// A setup with an empty store and log, and default packet limits.
+    #[must_use]
+    pub fn isolated(
+        spec: ExtensionSpec,
+        secrets: BTreeMap<String, Vec<u8>>,
+        outside: Arc<Nowhere>,
+    ) -> Self {
+        Self { spec, secrets, journal: Arc::default(), outside, limits: DecodeLimits::default() }
+    }
+}
+
+/// The result of calling one hook on a new instance.
+pub struct DryRun {
+    /// The result of the hook, or of the `start` hook if that failed.
+    pub ending: Ending,
+    /// Whether the `start` hook succeeded.
+    pub has_started: bool,
+    /// The instance's metrics and log.
+    pub tally: ExtensionTally,
+    /// The fuel used by the `start` hook, and by the last call.
+    pub fuel: (u64, u64),
+    /// The final size of the instance's memory.
+    pub memory_bytes: usize,
+}
+
+impl DryRun {
+    /// Starts an instance and passes it `event`. `fetch` answers its HTTP requests.
+    ///
+    /// # Errors
+    /// The module cannot be instantiated.
+    pub fn of(
+        program: &dyn Program,
+        setup: Setup,
+        event: &mut Box<Event>,
+        fetch: &mut dyn FnMut(&Request) -> Result<Response, String>,
+    ) -> Result<Self, String> {
+        let journal = Arc::clone(&setup.journal);
+        let mut guest = Guest::new(program, Arc::new(setup))?;
+        let mut ending = guest.call(&mut Event::new(Hook::Start), fetch);
+        let (start_fuel, has_started) = (guest.fuel(), ending.answer.is_ok());
+        if has_started && event.hook() != Hook::Start {
+            ending = guest.call(event, fetch);
+        }
+        let (fuel, memory_bytes) = ((start_fuel, guest.fuel()), guest.memory_bytes());
+        Ok(Self { ending, has_started, tally: journal.tally(true), fuel, memory_bytes })
+    }
+}
