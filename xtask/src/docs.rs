@@ -72,6 +72,7 @@ fn reasons(code: &str) -> BTreeSet<String> {
     });
     given
         .chain(found)
+        .chain(code.split("OfKind(\"").skip(1).filter_map(|rest| rest.split('"').next()))
         .filter(|word| !NO_REASONS.contains(word) && is_reason(word))
         .map(str::to_owned)
         .collect()
@@ -109,7 +110,7 @@ mod tests {
     #[test]
     fn reasons_are_found_in_as_str_and_in_findings() {
         let code = r#"
-            Self::Paused => "Paused",
+            const PAUSED: ProblemReason = OfKind("Paused", Remedy::Edit);
             Self::Add { .. } => "AddLearner",
             Self::True => "True",
             Finding::new("Ready", false, "NoLeader", "no broker leads");

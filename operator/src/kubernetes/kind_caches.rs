@@ -67,7 +67,8 @@ struct Cache<K: Declared> {
 fn watch<K: Declared>(watches: &mut Watches, rights: &Arc<Rights>) -> Arc<dyn AnyCache> {
     let listing = Arc::new(Mutex::new(Listing::Awaited));
     let noted = Arc::clone(&listing);
-    let key = |it: &K| Some(ClusterKey { namespace: it.namespace()?, name: it.cluster().into() });
+    let key =
+        |it: &K| Some(ClusterKey { namespace: it.namespace()?, name: it.inputs().cluster.into() });
     let store = watch_dependents(watches, rights, key, move |now| {
         let mut noted = noted.lock();
         *noted = now.max(*noted);

@@ -9,7 +9,7 @@ use operator_api::admit::is_object_name;
 use super::copies::{Copies, named_by};
 use super::{DECLARED, Kind, Room, Stock, Wanted, is_of_module};
 use crate::cluster::REMOVE_CAP;
-use crate::policy::{CompiledPolicy, Editor, Problem, ProblemReason};
+use crate::policy::{CompiledPolicy, Editor, Problem, ProblemReason, Remedy};
 use crate::rights::Survey;
 
 /// The result of compiling one object.
@@ -69,9 +69,11 @@ impl Others<'_> {
         let (kind, name) = (Kind::of_record(key)?.name(), key.name());
         Some(match self.asked().facts.get(key).and_then(|facts| facts.problem.as_ref()) {
             _ if self.compiler.records.contains_key(key) => return None,
-            // Two schemas that name each other would quote each other without end.
-            Some(problem) if problem.reason == ProblemReason::SchemaMissing => {
-                format!("{kind} {name:?} waits for a schema itself: see its status")
+            // Two objects that name each other would quote each other without end.
+            Some(Problem {
+                reason: ProblemReason::OfKind(_, Remedy::Dependency(other)), ..
+            }) => {
+                format!("{kind} {name:?} waits for {other} itself: see its status")
             }
             Some(problem) => format!("{kind} {name:?} is not in force: {}", problem.message),
             None if !is_object_name(name) => {

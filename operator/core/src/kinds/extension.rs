@@ -1,7 +1,5 @@
 //! MqttExtension as a declared kind. Pure.
 
-use std::collections::BTreeSet;
-
 use broker_admin_api::IntegrationStatus as Reported;
 use broker_config::{ExtensionGrants, ExtensionLimits, ExtensionSpec};
 use broker_extension::ExtensionRecord;
@@ -14,32 +12,34 @@ use super::module::{Access, Order, Source};
 use super::pipeline::invalid;
 use super::schema_spec::{config_map, entry};
 use super::status::last_error;
-use super::{Declared, Find, Others, Traits};
+use super::{Declared, Find, Inputs, Others, Traits};
 use crate::cluster::SecretFiles;
 use crate::cluster::authentication::tls;
 use crate::cluster::names::WATCH_LABEL;
 use crate::cluster::secret_files::Content;
-use crate::policy::{Problem, ProblemReason};
+use crate::policy::{Problem, ProblemReason, ProblemReason::OfKind, Remedy};
 use crate::to_config::ToConfig;
 use crate::user::SecretData;
 
+/// The module is being fetched or validated.
+pub const MODULE_PENDING: ProblemReason = OfKind("ModulePending", Remedy::Wait);
+/// The module cannot be downloaded or read.
+pub const FETCH_FAILED: ProblemReason = OfKind("FetchFailed", Remedy::External);
+/// The module does not have the expected digest.
+pub const DIGEST_MISMATCH: ProblemReason = OfKind("DigestMismatch", Remedy::External);
+/// No broker could load the module.
+pub const INVALID_MODULE: ProblemReason = OfKind("InvalidModule", Remedy::External);
+/// The module's `start` hook fails.
+pub const START_FAILED: ProblemReason = OfKind("StartFailed", Remedy::External);
+
 impl Declared for MqttExtension {
     type Record = ExtensionRecord;
-    const TRAITS: Traits = Traits {
-        level: 6,
-        objects_max: 64,
-        names_others: false,
-        has_queue: false,
-        connects: false,
-        follows_record: false,
-    };
+    const TRAITS: Traits = Traits { objects_max: 64, ..Traits::at_level(6) };
 
-    fn cluster(&self) -> &str {
-        &self.spec.cluster_ref.name
-    }
-
-    fn config_maps(&self) -> BTreeSet<&str> {
-        self.spec.module.config_map_ref.iter().map(|at| at.name.as_str()).collect()
+    fn inputs(&self) -> Inputs<'_> {
+        let config_maps =
+            self.spec.module.config_map_ref.iter().map(|at| at.name.as_str()).collect();
+        Inputs { cluster: &self.spec.cluster_ref.name, config_maps }
     }
 
     fn compile(&self, files: &mut SecretFiles, find: Find<'_>) -> Result<ExtensionRecord, Problem> {

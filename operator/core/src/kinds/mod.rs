@@ -10,7 +10,7 @@ mod capacity;
 mod compile;
 mod copies;
 mod credentials;
-mod extension;
+pub mod extension;
 #[cfg(test)]
 mod extension_test;
 mod image;
@@ -36,5 +36,5 @@ pub use schema_spec::{ConfigMapData, FindConfigMap, config_map_data, schema_spec
 pub use spec::{rule_spec, sink_spec};
 pub(crate) use status::{QUEUE_HAS_ROOM, QUEUES_FIT, Reports};
 pub use status::{Status, details_every, is_urgent, refused};
-pub use table::{AnyObject, DECLARED, Declared, Find, Kind, Object, Traits, Unchecked};
+pub use table::{AnyObject, DECLARED, Declared, Find, Inputs, Kind, Object, Traits, Unchecked};
 pub use wanted::Wanted;

@@ -1,7 +1,7 @@
 //! MqttSink, MqttBridge and MqttRule as declared kinds. Pure.
 
 use broker_admin_api::IntegrationStatus as Reported;
-use broker_config::{Cause, EntryError, INTEGRATIONS_MAX, Mistake, RuleSpec, Step};
+use broker_config::{Cause, EntryError, Mistake, RuleSpec, Step};
 use broker_pipeline::{BridgeRecord, Rule, RuleRecord, SinkRecord, StreamRecord};
 use broker_policy::RecordKey;
 use heck::ToLowerCamelCase as _;
@@ -10,23 +10,23 @@ use operator_api::{IntegrationStatus, MqttBridge, MqttRule, MqttSink};
 
 use super::schema::need_schemas;
 use super::status::{last_error, time};
-use super::{Declared, Find, Others, Room, Traits, spec};
+use super::{Declared, Find, Inputs, Others, Room, Traits, spec};
 use crate::cluster::SecretFiles;
-use crate::policy::{Problem, ProblemReason};
+use crate::policy::{Problem, ProblemReason, ProblemReason::OfKind, Remedy};
+
+/// A query or transformation is invalid.
+pub(super) const INVALID_SQL: ProblemReason = OfKind("InvalidSql", Remedy::Edit);
+/// An action refers to a sink or bridge that is not active.
+const TARGET_MISSING: ProblemReason = OfKind("TargetMissing", Remedy::External);
+/// A rule refers to a stream that is not active, or that lacks its topics.
+const STREAM_MISSING: ProblemReason = OfKind("StreamMissing", Remedy::External);
 
 impl Declared for MqttSink {
     type Record = SinkRecord;
-    const TRAITS: Traits = Traits {
-        level: 5,
-        objects_max: INTEGRATIONS_MAX,
-        names_others: false,
-        has_queue: false,
-        connects: true,
-        follows_record: false,
-    };
+    const TRAITS: Traits = Traits { connects: true, ..Traits::at_level(5) };
 
-    fn cluster(&self) -> &str {
-        &self.spec.cluster_ref.name
+    fn inputs(&self) -> Inputs<'_> {
+        Inputs { cluster: &self.spec.cluster_ref.name, ..Inputs::default() }
     }
 
     fn compile(&self, files: &mut SecretFiles, find: Find<'_>) -> Result<SinkRecord, Problem> {
@@ -46,8 +46,8 @@ impl Declared for MqttBridge {
     type Record = BridgeRecord;
     const TRAITS: Traits = Traits { has_queue: true, ..MqttSink::TRAITS };
 
-    fn cluster(&self) -> &str {
-        &self.spec.cluster_ref.name
+    fn inputs(&self) -> Inputs<'_> {
+        Inputs { cluster: &self.spec.cluster_ref.name, ..Inputs::default() }
     }
 
     fn compile(&self, files: &mut SecretFiles, find: Find<'_>) -> Result<BridgeRecord, Problem> {
@@ -71,8 +71,8 @@ impl Declared for MqttRule {
     type Record = RuleRecord;
     const TRAITS: Traits = Traits { names_others: true, ..MqttBridge::TRAITS };
 
-    fn cluster(&self) -> &str {
-        &self.spec.cluster_ref.name
+    fn inputs(&self) -> Inputs<'_> {
+        Inputs { cluster: &self.spec.cluster_ref.name, ..Inputs::default() }
     }
 
     fn compile(&self, _: &mut SecretFiles, _: Find<'_>) -> Result<RuleRecord, Problem> {
@@ -98,7 +98,7 @@ impl Declared for MqttRule {
         let (Some(advice), [_, Step::Index(at), ..]) = (advice, error.mistake.path.steps()) else {
             return Err(invalid(error));
         };
-        Err(Problem::new(ProblemReason::TargetMissing, format!("spec.actions[{at}]: {advice}")))
+        Err(Problem::new(TARGET_MISSING, format!("spec.actions[{at}]: {advice}")))
     }
 
     fn count(status: &mut IntegrationStatus, whole: &Reported) {
@@ -116,14 +116,14 @@ impl Declared for MqttRule {
 fn need_stream(spec: &RuleSpec, rule: &Rule, others: &Others<'_>) -> Result<(), Problem> {
     let Some(stream) = &spec.stream else { return Ok(()) };
     let key = RecordKey::of::<StreamRecord>(&stream.name);
-    let missing = || Some(Problem::new(ProblemReason::StreamMissing, others.missing(&key)?));
+    let missing = || Some(Problem::new(STREAM_MISSING, others.missing(&key)?));
     if let Some(Problem { reason, message }) = others.too_old(&key).or_else(missing) {
         return Err(Problem::new(reason, format!("spec.stream: {message}")));
     }
     let find = |name: &str| Some(others.record::<StreamRecord>(name)?.read::<StreamRecord>()?.0);
     // An edit of the stream can mend it, so the rule is not stalled.
     rule.check_stream(spec, find)
-        .map_err(|error| Problem { reason: ProblemReason::StreamMissing, ..invalid(error) })
+        .map_err(|error| Problem { reason: STREAM_MISSING, ..invalid(error) })
 }
 
 fn count(status: &mut IntegrationStatus, whole: &Reported) {
@@ -162,7 +162,7 @@ pub(super) fn invalid(error: EntryError) -> Problem {
         None => key.to_lower_camel_case(),
     });
     let reason = match cause {
-        Cause::Sql(_) => ProblemReason::InvalidSql,
+        Cause::Sql(_) => INVALID_SQL,
         _ => ProblemReason::InvalidSpec,
     };
     Problem::new(reason, format!("spec.{field}: {}", cause.advice("Disable")))

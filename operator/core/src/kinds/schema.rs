@@ -1,9 +1,7 @@
 //! MqttSchema as a declared kind. Pure.
 
-use std::collections::BTreeSet;
-
 use broker_admin_api::{IntegrationStatus as Reported, SchemaFailure};
-use broker_config::{INTEGRATIONS_MAX, Step};
+use broker_config::Step;
 use broker_policy::RecordKey;
 use broker_schema::{Schema, SchemaError, SchemaRecord};
 use heck::ToLowerCamelCase as _;
@@ -11,33 +9,31 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use operator_api::kinds::schema::{Failure, VersionStatus};
 use operator_api::{MqttSchema, MqttSchemaStatus};
 
+use super::pipeline::INVALID_SQL;
 use super::status::time;
-use super::{Declared, Find, Others, Traits, schema_spec};
+use super::{Declared, Find, Inputs, Others, Traits, schema_spec};
 use crate::cluster::SecretFiles;
-use crate::policy::{Problem, ProblemReason};
+use crate::policy::{Problem, ProblemReason, ProblemReason::OfKind, Remedy};
 
 /// The most warnings in a status.
 const WARNINGS_MAX: usize = 16;
 /// The most characters of a quoted line.
 const QUOTE_MAX: usize = 80;
 
+/// A definition does not compile.
+const INVALID_SCHEMA: ProblemReason = OfKind("InvalidSchema", Remedy::Edit);
+/// A version violates the compatibility setting.
+const INCOMPATIBLE: ProblemReason = OfKind("Incompatible", Remedy::Edit);
+/// SQL refers to a schema that is not active.
+const SCHEMA_MISSING: ProblemReason = OfKind("SchemaMissing", Remedy::Dependency("a schema"));
+
 impl Declared for MqttSchema {
     type Record = SchemaRecord;
-    const TRAITS: Traits = Traits {
-        level: 6,
-        objects_max: INTEGRATIONS_MAX,
-        names_others: false,
-        has_queue: false,
-        connects: false,
-        follows_record: true,
-    };
+    const TRAITS: Traits = Traits { follows_record: true, ..Traits::at_level(6) };
 
-    fn cluster(&self) -> &str {
-        &self.spec.cluster_ref.name
-    }
-
-    fn config_maps(&self) -> BTreeSet<&str> {
-        self.spec.config_maps()
+    fn inputs(&self) -> Inputs<'_> {
+        let config_maps = self.spec.config_maps();
+        Inputs { cluster: &self.spec.cluster_ref.name, config_maps }
     }
 
     fn compile(&self, _: &mut SecretFiles, find: Find<'_>) -> Result<SchemaRecord, Problem> {
@@ -51,7 +47,7 @@ impl Declared for MqttSchema {
         let in_force = in_force.and_then(|old| Schema::compile(&old.0).ok());
         let mut warnings = schema
             .compatibility(in_force.as_ref())
-            .map_err(|error| Problem::new(ProblemReason::Incompatible, said(&error)))?;
+            .map_err(|error| Problem::new(INCOMPATIBLE, said(&error)))?;
         let named = schema.named_schemas().iter().filter(|named| *named != name);
         need_schemas("transform", named, others)?;
         warnings.truncate(WARNINGS_MAX);
@@ -87,7 +83,7 @@ pub(super) fn need_schemas<'a>(
 ) -> Result<(), Problem> {
     let missing = |name: &String| others.missing(&RecordKey::of::<SchemaRecord>(name));
     let Some(advice) = names.into_iter().find_map(missing) else { return Ok(()) };
-    Err(Problem::new(ProblemReason::SchemaMissing, format!("spec.{field}: {advice}")))
+    Err(Problem::new(SCHEMA_MISSING, format!("spec.{field}: {advice}")))
 }
 
 /// The error with its key as a manifest writes it.
@@ -109,9 +105,9 @@ fn invalid(SchemaRecord(spec): &SchemaRecord, error: &SchemaError) -> Problem {
                 let quote = String::from_iter(line.chars().take(QUOTE_MAX));
                 message += &format!(" (that line is `{quote}`)");
             }
-            ProblemReason::InvalidSchema
+            INVALID_SCHEMA
         }
-        _ if message.starts_with("spec.transform") => ProblemReason::InvalidSql,
+        _ if message.starts_with("spec.transform") => INVALID_SQL,
         _ => ProblemReason::InvalidSpec,
     };
     Problem::new(reason, message)

@@ -13,7 +13,7 @@ use serde_json::{Map, Value};
 
 use super::Object;
 use crate::condition::{Finding, Verdict, is_true, set_conditions, stall};
-use crate::policy::{CompiledPolicy, Problem, ProblemReason, Progress};
+use crate::policy::{CompiledPolicy, Problem, ProblemReason, Progress, Remedy};
 use crate::rights::{Survey, is_serving};
 
 /// The condition that compares the limits of all queues with the brokers' volume and memory.
@@ -167,7 +167,7 @@ impl Reports {
             findings.extend(
                 whole.queue.filter(|_| traits.has_queue).map(|queue| room(&queue, &status)),
             );
-            findings.extend(whole.stream.as_ref().map(|stream| stream_room(stream.refusing)));
+            findings.extend((traits.condition)(whole));
             object.count(&mut status, whole);
         }
         set_conditions(&mut status.conditions, &findings, generation, now);
@@ -181,7 +181,7 @@ impl Reports {
 /// Reports about one integration, each with its broker's name.
 type ByBroker<'a> = [(&'a String, &'a Reported)];
 
-/// Whether a module is checked for a generation that has its verdict. That holds until the next one,
+/// Whether an input is checked for a generation that has its verdict. That holds until the next one,
 /// so a restart of the operator takes nothing back.
 fn is_checked_again(
     problem: Option<&Problem>,
@@ -190,7 +190,7 @@ fn is_checked_again(
 ) -> bool {
     let is_verdict =
         |one: &Condition| one.type_ == "Compiled" && one.observed_generation == generation;
-    problem.is_some_and(|problem| problem.reason == ProblemReason::ModulePending)
+    problem.is_some_and(|problem| matches!(problem.reason, ProblemReason::OfKind(_, Remedy::Wait)))
         && before.is_some_and(|before| before.conditions.iter().any(is_verdict))
 }
 
@@ -265,16 +265,6 @@ fn room(queue: &QueueStatus, before: &Status) -> Finding {
     }
     let message = format!("the queue is {percent}% full: {advice}");
     Finding::new(QUEUE_HAS_ROOM, false, "QueueFilling", message)
-}
-
-/// A full stream that drops its oldest messages works as it should.
-fn stream_room(is_refusing: bool) -> Finding {
-    if !is_refusing {
-        return Finding::new(QUEUE_HAS_ROOM, true, "HasRoom", "the stream takes new messages");
-    }
-    let message = "the stream is full, and refuses its publishers: raise spec.retention.bytes, \
-                   lower spec.retention.age, or set spec.whenFull to DropOldest";
-    Finding::new(QUEUE_HAS_ROOM, false, "StreamFull", message)
 }
 
 /// A broker's Unix seconds.

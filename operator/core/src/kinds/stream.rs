@@ -4,17 +4,18 @@ use std::cmp::Reverse;
 
 use broker_admin_api::{IntegrationStatus as Reported, StreamGroupStatus};
 use broker_backup::STATE_BYTES_MAX;
-use broker_config::{INTEGRATIONS_MAX, StreamGroup, StreamRetention, StreamSpec, StreamWhenFull};
+use broker_config::{StreamGroup, StreamRetention, StreamSpec, StreamWhenFull};
 use broker_pipeline::StreamRecord;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use operator_api::kinds::stream::{Group, GroupStatus};
 use operator_api::{MqttStream, MqttStreamStatus, measure};
 
 use super::pipeline::invalid;
-use super::status::time;
-use super::{Declared, Find, Others, Room, Traits};
+use super::status::{QUEUE_HAS_ROOM, time};
+use super::{Declared, Find, Inputs, Others, Room, Traits};
 use crate::capacity::Bytes;
 use crate::cluster::SecretFiles;
+use crate::condition::Finding;
 use crate::policy::Problem;
 use crate::to_config::ToConfig;
 
@@ -24,16 +25,13 @@ const GROUPS_MAX: usize = 64;
 impl Declared for MqttStream {
     type Record = StreamRecord;
     const TRAITS: Traits = Traits {
-        level: 8,
-        objects_max: INTEGRATIONS_MAX,
-        names_others: false,
         has_queue: true,
-        connects: false,
-        follows_record: false,
+        condition: |whole| Some(stream_room(whole.stream.as_ref()?.refusing)),
+        ..Traits::at_level(8)
     };
 
-    fn cluster(&self) -> &str {
-        &self.spec.cluster_ref.name
+    fn inputs(&self) -> Inputs<'_> {
+        Inputs { cluster: &self.spec.cluster_ref.name, ..Inputs::default() }
     }
 
     /// An amount that can't be read becomes 0, which the check refuses.
@@ -93,6 +91,16 @@ impl Declared for MqttStream {
     fn room(record: &StreamRecord) -> Room {
         Room { stream_bytes: record.0.retention.bytes, ..Room::default() }
     }
+}
+
+/// A full stream that drops its oldest messages works as it should.
+fn stream_room(is_refusing: bool) -> Finding {
+    if !is_refusing {
+        return Finding::new(QUEUE_HAS_ROOM, true, "HasRoom", "the stream takes new messages");
+    }
+    let message = "the stream is full, and refuses its publishers: raise spec.retention.bytes, \
+                   lower spec.retention.age, or set spec.whenFull to DropOldest";
+    Finding::new(QUEUE_HAS_ROOM, false, "StreamFull", message)
 }
 
 fn seconds(text: &str) -> u32 {

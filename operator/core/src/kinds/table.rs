@@ -19,6 +19,7 @@ use super::compile::Others;
 use super::credentials::FindSecret;
 use super::{FindConfigMap, FindModule, Room, Status};
 use crate::cluster::SecretFiles;
+use crate::condition::Finding;
 use crate::policy::{Problem, ProblemReason};
 
 /// Finds the objects that a spec refers to, by their names.
@@ -38,6 +39,15 @@ impl Debug for Find<'_> {
     }
 }
 
+/// The objects that a platform must watch for a declared object. It watches Secrets by label.
+#[derive(Debug, Default)]
+pub struct Inputs<'a> {
+    /// The name of the MqttCluster.
+    pub cluster: &'a str,
+    /// The names of ConfigMaps.
+    pub config_maps: BTreeSet<&'a str>,
+}
+
 /// A kind whose objects each become one record of the brokers. Its status has the fields of [`Status`].
 pub trait Declared:
     Namespaced + CustomResourceExt + HasStatus<Status: Default + Serialize + DeserializeOwned>
@@ -47,13 +57,8 @@ pub trait Declared:
     /// Everything else that sets the kind apart.
     const TRAITS: Traits;
 
-    /// The name of the object's cluster.
-    fn cluster(&self) -> &str;
-
-    /// The names of the ConfigMaps that it refers to.
-    fn config_maps(&self) -> BTreeSet<&str> {
-        BTreeSet::new()
-    }
+    /// The objects that it refers to.
+    fn inputs(&self) -> Inputs<'_>;
 
     /// The object's record. `files` notes the entries of Secrets that it names.
     ///
@@ -93,6 +98,23 @@ pub struct Traits {
     pub connects: bool,
     /// Whether its check compares it with its record in force. That is then read before a push replaces it.
     pub follows_record: bool,
+    /// Derives a condition of its own from the brokers' merged reports.
+    pub condition: fn(&Reported) -> Option<Finding>,
+}
+
+impl Traits {
+    /// The defaults for a kind that needs this feature level.
+    pub(super) const fn at_level(level: u32) -> Self {
+        Self {
+            level,
+            objects_max: broker_config::INTEGRATIONS_MAX,
+            names_others: false,
+            has_queue: false,
+            connects: false,
+            follows_record: false,
+            condition: |_| None,
+        }
+    }
 }
 
 /// The declared kinds. Those that name others come last.
@@ -168,7 +190,7 @@ pub trait AnyObject: Any + Debug + Send + Sync {
     fn set_status(&mut self, status: Option<&Status>);
     /// See [`Declared::count`].
     fn count(&self, status: &mut Status, whole: &Reported);
-    /// See [`Declared::config_maps`].
+    /// See [`Inputs::config_maps`].
     fn config_maps(&self) -> BTreeSet<&str>;
     /// The whole object.
     fn to_json(&self) -> Value;
@@ -201,7 +223,7 @@ impl<K: Declared> AnyObject for Arc<K> {
         RecordKey::of::<K::Record>(self.name())
     }
     fn cluster(&self) -> &str {
-        K::cluster(self)
+        K::inputs(self).cluster
     }
     fn metadata(&self) -> &ObjectMeta {
         K::meta(self)
@@ -221,7 +243,7 @@ impl<K: Declared> AnyObject for Arc<K> {
         status.own = converted::<Status>(&typed).own;
     }
     fn config_maps(&self) -> BTreeSet<&str> {
-        K::config_maps(self)
+        K::inputs(self).config_maps
     }
     fn to_json(&self) -> Value {
         json!(**self)

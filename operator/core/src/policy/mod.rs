@@ -67,7 +67,7 @@ pub use credential::{
 };
 pub use editor::{Editor, SOURCE_ANNOTATION};
 pub use origin::{acl_of_role, rule_of_entry};
-pub use problem::{Problem, ProblemReason};
+pub use problem::{Problem, ProblemReason, Remedy};
 pub use progress::{EnforcedRecords, Enforcement, Pending, Progress};
 pub(crate) use provenance::Home;
 pub use provenance::Provenances;

@@ -78,34 +78,12 @@ pub enum ProblemReason {
     InvalidRule,
     /// A topic can't be one.
     InvalidTopic,
-    /// The query of an MqttRule is wrong.
-    InvalidSql,
-    /// A definition of an MqttSchema doesn't compile.
-    InvalidSchema,
-    /// A version of an MqttSchema breaks its compatibility.
-    Incompatible,
-    /// A ConfigMap of an MqttSchema or an MqttExtension is not there.
+    /// A ConfigMap of a declared object is not there.
     ConfigMapMissing,
     /// Such a ConfigMap lacks an entry.
     ConfigMapIncomplete,
-    /// The query of an MqttRule names a schema that is not in force.
-    SchemaMissing,
-    /// The module of an MqttExtension is being fetched or checked.
-    ModulePending,
-    /// Its server or its file doesn't give it.
-    FetchFailed,
-    /// It doesn't have the digest that it must have.
-    DigestMismatch,
-    /// No broker could load it.
-    InvalidModule,
-    /// Its start fails.
-    StartFailed,
-    /// Another field of a declared object is wrong.
+    /// A field of a declared object is wrong.
     InvalidSpec,
-    /// An action names a sink or a bridge that is not in force.
-    TargetMissing,
-    /// A rule names a stream that is not in force, or that lacks its topics.
-    StreamMissing,
     /// A Secret of a sink or a bridge is not there.
     SecretMissing,
     /// Such a Secret lacks an entry.
@@ -116,6 +94,21 @@ pub enum ProblemReason {
     BrokersTooOld,
     /// The brokers are about to reach the feature level, as in a new cluster.
     Propagating,
+    /// A reason that a declared kind defines in its own module.
+    OfKind(&'static str, Remedy),
+}
+
+/// What resolves a problem.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Remedy {
+    /// An edit of the object, which is `Stalled` until then.
+    Edit,
+    /// A change to another object or server.
+    External,
+    /// Another object, such as "a schema", which may in turn wait for this one.
+    Dependency(&'static str),
+    /// The end of a check that is in progress.
+    Wait,
 }
 
 impl ProblemReason {
@@ -130,11 +123,9 @@ impl ProblemReason {
                 | Self::InvalidSubject
                 | Self::InvalidRule
                 | Self::InvalidTopic
-                | Self::InvalidSql
-                | Self::InvalidSchema
-                | Self::Incompatible
                 | Self::InvalidSpec
                 | Self::Unreadable
+                | Self::OfKind(_, Remedy::Edit)
         )
     }
 
@@ -156,25 +147,15 @@ impl ProblemReason {
             Self::InvalidSubject => "InvalidSubject",
             Self::InvalidRule => "InvalidRule",
             Self::InvalidTopic => "InvalidTopic",
-            Self::InvalidSql => "InvalidSql",
-            Self::InvalidSchema => "InvalidSchema",
-            Self::Incompatible => "Incompatible",
             Self::ConfigMapMissing => "ConfigMapMissing",
             Self::ConfigMapIncomplete => "ConfigMapIncomplete",
-            Self::SchemaMissing => "SchemaMissing",
-            Self::ModulePending => "ModulePending",
-            Self::FetchFailed => "FetchFailed",
-            Self::DigestMismatch => "DigestMismatch",
-            Self::InvalidModule => "InvalidModule",
-            Self::StartFailed => "StartFailed",
             Self::InvalidSpec => "InvalidSpec",
-            Self::TargetMissing => "TargetMissing",
-            Self::StreamMissing => "StreamMissing",
             Self::SecretMissing => "SecretMissing",
             Self::SecretIncomplete => "SecretIncomplete",
             Self::LimitReached => "LimitReached",
             Self::BrokersTooOld => "BrokersTooOld",
             Self::Propagating => "Propagating",
+            Self::OfKind(reason, _) => reason,
         }
     }
 }

@@ -11,8 +11,9 @@ use k8s_openapi::api::core::v1::Secret;
 use operator_api::MqttExtension;
 use operator_api::admit::Admission;
 use operator_core::cluster::SecretFiles;
+use operator_core::kinds::extension::FETCH_FAILED;
 use operator_core::kinds::{Declared as _, Find, Module, Order};
-use operator_core::policy::{Problem, ProblemReason};
+use operator_core::policy::Problem;
 use serde_json::Value;
 
 use crate::ctl::files;
@@ -73,7 +74,7 @@ impl Source {
         let ordered = RefCell::new(None);
         let module = |order: Order| -> Result<Module, Problem> {
             ordered.replace(Some(order.spec));
-            Err(Problem { reason: ProblemReason::FetchFailed, message: String::new() })
+            Err(Problem { reason: FETCH_FAILED, message: String::new() })
         };
         let secret = |_: &str| Some(secrets.clone());
         let find = Find { secret: &secret, config_map: &|_| None, module: &module };

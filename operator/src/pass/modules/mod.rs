@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use broker_backoff::Backoff;
+use operator_core::kinds::extension::{DIGEST_MISMATCH, FETCH_FAILED, MODULE_PENDING};
 use operator_core::kinds::{FindModule, Module, Order, Source, Stock};
 use operator_core::policy::{Problem, ProblemReason};
 use tokio::sync::{Notify, Semaphore};
@@ -59,7 +60,7 @@ impl Slot {
         Self {
             order: Arc::new(order),
             stamp,
-            outcome: Err(problem(ProblemReason::ModulePending, &format!("it is being {doing}"))),
+            outcome: Err(problem(MODULE_PENDING, &format!("it is being {doing}"))),
             attempt: Beside::default(),
             backoff: RETRIES,
             due_at: Some(Instant::now()),
@@ -72,9 +73,9 @@ impl Slot {
     }
 
     fn end(&mut self, outcome: Result<Module, Problem>) {
-        use ProblemReason::{DigestMismatch, FetchFailed, LimitReached};
-        let may_pass =
-            |it: &Problem| matches!(it.reason, FetchFailed | DigestMismatch | LimitReached);
+        let may_pass = |it: &Problem| {
+            matches!(it.reason, FETCH_FAILED | DIGEST_MISMATCH | ProblemReason::LimitReached)
+        };
         let is_retried = outcome.as_ref().is_err_and(may_pass);
         self.due_at = is_retried.then(|| Instant::now() + self.backoff.pause());
         self.outcome = outcome;
@@ -135,5 +136,5 @@ fn problem(reason: ProblemReason, message: &str) -> Problem {
 }
 
 fn failed(message: impl AsRef<str>) -> Problem {
-    problem(ProblemReason::FetchFailed, message.as_ref())
+    problem(FETCH_FAILED, message.as_ref())
 }

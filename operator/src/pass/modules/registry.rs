@@ -5,8 +5,9 @@
 use broker_extension::MODULE_BYTES_MAX;
 use broker_policy::records::Digest;
 use http::{StatusCode, header};
+use operator_core::kinds::extension::DIGEST_MISMATCH;
 use operator_core::kinds::{Access, Image, Next};
-use operator_core::policy::{Problem, ProblemReason};
+use operator_core::policy::Problem;
 use serde_json::Value;
 use url::Url;
 
@@ -85,7 +86,7 @@ impl Registry<'_> {
             let message = format!(
                 "the registry's content for {name} doesn't have its digest: push the image again"
             );
-            return Err(problem(ProblemReason::DigestMismatch, &message));
+            return Err(problem(DIGEST_MISMATCH, &message));
         }
         Ok(body)
     }

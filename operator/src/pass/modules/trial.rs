@@ -8,11 +8,10 @@ use std::time::Duration;
 
 use broker_extension::{MODULE_BYTES_MAX, ModuleFacts, rehearse};
 use flate2::read::GzDecoder;
+use operator_core::kinds::extension::{DIGEST_MISMATCH, INVALID_MODULE, START_FAILED};
 use operator_core::kinds::{Module, Order, Source};
 use operator_core::policy::Problem;
-use operator_core::policy::ProblemReason::{
-    DigestMismatch, InvalidModule, InvalidSpec, StartFailed,
-};
+use operator_core::policy::ProblemReason::InvalidSpec;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
@@ -42,7 +41,7 @@ pub(super) async fn attempt(
         // An attempt that is dropped still runs to its end here.
         let _turn = turn;
         let bytes = match (&held, &order.source) {
-            (Some(held), _) => held.bytes().map_err(|why| problem(InvalidModule, &why))?,
+            (Some(held), _) => held.bytes().map_err(|why| problem(INVALID_MODULE, &why))?,
             (None, Source::ConfigMap(bytes)) => bytes.clone(),
             (None, Source::File(file)) => read(folder.as_deref(), file)?,
             (None, Source::Url(..)) => fetched,
@@ -50,7 +49,7 @@ pub(super) async fn attempt(
         };
         try_out(&order, &bytes, held)
     });
-    tried.await.map_err(|_| problem(InvalidModule, "the operator's check of it has crashed"))?
+    tried.await.map_err(|_| problem(INVALID_MODULE, "the operator's check of it has crashed"))?
 }
 
 async fn fetch(source: &Source) -> Result<Vec<u8>, Problem> {
@@ -64,14 +63,14 @@ async fn fetch(source: &Source) -> Result<Vec<u8>, Problem> {
 }
 
 fn try_out(order: &Order, bytes: &[u8], held: Option<Module>) -> Result<Module, Problem> {
-    let invalid = |why: String| problem(InvalidModule, &why);
+    let invalid = |why: String| problem(INVALID_MODULE, &why);
     ModuleFacts::check_size(bytes.len()).map_err(invalid)?;
     if let Some(given) = &order.sha256 {
         // The digest of another document could betray its content.
         let other = "what is there is no WebAssembly module: name the .wasm file itself";
         let told = |why: String| match bytes.starts_with(b"\0asm") {
-            true => problem(DigestMismatch, &why),
-            false => problem(DigestMismatch, other),
+            true => problem(DIGEST_MISMATCH, &why),
+            false => problem(DIGEST_MISMATCH, other),
         };
         ModuleFacts::check_digest(bytes, given).map_err(told)?;
     }
@@ -79,7 +78,7 @@ fn try_out(order: &Order, bytes: &[u8], held: Option<Module>) -> Result<Module, 
     if order.is_rehearsed() {
         let now_ms = jiff::Timestamp::now().as_millisecond().unsigned_abs();
         rehearse(&*program, &order.spec, order.secrets.clone(), now_ms)
-            .map_err(|why| problem(StartFailed, &why))?;
+            .map_err(|why| problem(START_FAILED, &why))?;
     }
     let mut module = match held {
         Some(held) => held,
@@ -115,7 +114,7 @@ fn unpack(layer: Vec<u8>) -> Result<Vec<u8>, Problem> {
     let mut entries = archive.entries().into_iter().flatten().map_while(Result::ok);
     let found = entries.find(|entry| entry.path_bytes().ends_with(b".wasm"));
     let advice = "the image's last layer has no .wasm file: push the module with `oras push`";
-    found.and_then(|entry| module_in(entry).ok()).ok_or_else(|| problem(InvalidModule, advice))
+    found.and_then(|entry| module_in(entry).ok()).ok_or_else(|| problem(INVALID_MODULE, advice))
 }
 
 #[cfg(test)]
@@ -138,7 +137,7 @@ mod tests {
     #[test]
     fn a_container_image_gives_its_wasm_file() {
         assert_eq!(unpack(layer(&["config.json", "plugin.wasm"])).unwrap(), b"plugin.wasm");
-        assert_eq!(unpack(layer(&["config.json"])).unwrap_err().reason, InvalidModule);
-        assert_eq!(unpack(vec![0x1f, 0x8b, 0]).unwrap_err().reason, InvalidModule);
+        assert_eq!(unpack(layer(&["config.json"])).unwrap_err().reason, INVALID_MODULE);
+        assert_eq!(unpack(vec![0x1f, 0x8b, 0]).unwrap_err().reason, INVALID_MODULE);
     }
 }
