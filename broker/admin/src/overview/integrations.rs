@@ -4,7 +4,7 @@ use broker_admin_api::IntegrationKind::{Bridge, Extension, Rule, Schema, Sink};
 use broker_admin_api::ProblemSeverity::{Critical, Warning};
 use broker_admin_api::{IntegrationState, IntegrationStatus, Problem, ProblemSubject, QueueStatus};
 
-use super::problems::{cause, problem};
+use broker_problems::{cause, problem};
 
 /// A schema's failure is a problem for so long.
 const FAILURE_FRESH_SECONDS: i64 = 300;

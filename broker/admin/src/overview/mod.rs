@@ -1,8 +1,6 @@
 //! The whole cluster at a glance, and the operator's diagnosis.
 
 mod integrations;
-mod problems;
-mod resources;
 mod streams;
 
 use std::sync::Mutex;
@@ -13,10 +11,11 @@ use axum::{Extension, Json};
 use broker_admin_api::AdminRole::{Administrator, Viewer};
 use broker_admin_api::{
     BrokerLoad, BrokerStatus, DiagnosisReport, Gathered, IntegrationKind, OperatorFinding,
-    Overview, ReceivedDiagnosis, path,
+    Overview, ReceivedDiagnosis, SilentBroker, path,
 };
 use broker_config::Config;
 use broker_pipeline::BridgeRecord;
+use broker_problems::Facts;
 use broker_process::sync::lock;
 use broker_records::Actor;
 use serde::{Deserialize, Serialize};
@@ -26,7 +25,6 @@ use super::refusal::Refusal;
 use super::route::{Answer, Body, Route, get, post};
 use super::{AdminContext, status};
 use crate::history::{Row, since_1970};
-use problems::Facts;
 
 /// Longest text of a finding. A longer one is cut.
 const TEXT_BYTES_MAX: usize = 2_000;
@@ -99,13 +97,9 @@ async fn overview(
     let parts = everywhere(&context, &actor, Reports).await?;
     let (reports, silent) = (Vec::from_iter(parts.given.into_values()), parts.silent);
     let (Config { cluster, console, .. }, broker) = (&*context.config, context.links.name());
-    let facts = Facts {
-        reports: &reports,
-        silent: &silent,
-        is_alone: cluster.is_none(),
-        now: i64::try_from(since_1970().as_secs()).unwrap_or(i64::MAX),
-    };
-    let (health, problems) = facts.judge();
+    let now = i64::try_from(since_1970().as_secs()).unwrap_or(i64::MAX);
+    let facts = facts(&reports, &silent, cluster.is_none(), now);
+    let (health, problems) = facts.judge(problems(&facts));
     let feature_level = (*context.meta.feature_level().borrow()).into();
     let answer = Overview {
         cluster: cluster.as_ref().map_or(broker, |cluster| &cluster.name).to_owned(),
@@ -113,14 +107,47 @@ async fn overview(
         standalone: facts.is_alone,
         read_only: console.read_only,
         feature_level,
-        has_quorum: facts.has_quorum(),
+        has_quorum: facts.has_quorum,
         health,
         problems,
         brokers: reports.iter().map(load).collect(),
         totals: Row::sum(reports.iter().map(|of| &of.numbers)).unwrap_or_default().totals(),
-        diagnosis: facts.diagnosis().cloned(),
+        diagnosis: facts.diagnosis.cloned(),
     };
     Ok(Json(Gathered { answer, silent }))
+}
+
+fn facts<'a>(
+    reports: &'a [Report],
+    silent: &'a [SilentBroker],
+    is_alone: bool,
+    now: i64,
+) -> Facts<'a> {
+    let statuses = reports.iter().map(|it| &it.status).collect();
+    let has_quorum = reports.iter().any(|it| it.hears_leader);
+    let is_losing = reports.iter().any(|it| it.is_losing);
+    let diagnosis = reports.iter().flat_map(|it| &it.diagnosis).min_by_key(|it| it.age_seconds);
+    Facts { statuses, silent, has_quorum, is_losing, diagnosis, is_alone, now }
+}
+
+fn problems(facts: &Facts<'_>) -> [Vec<broker_admin_api::Problem>; 2] {
+    let all = facts.statuses.iter().flat_map(|of| &of.integrations);
+    let (all, now) = (&broker_admin_api::IntegrationStatus::merge(all), facts.now);
+    [
+        [
+            integrations::broken_schemas(all),
+            integrations::broken_extensions(all),
+            streams::failures(all),
+            integrations::failures(all),
+        ]
+        .concat(),
+        [
+            streams::late_groups(all, now),
+            integrations::dead_letters(all),
+            integrations::failed_messages(all, now),
+        ]
+        .concat(),
+    ]
 }
 
 fn load(Report { status, numbers, has_rates, .. }: &Report) -> BrokerLoad {

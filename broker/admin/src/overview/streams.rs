@@ -5,7 +5,7 @@ use broker_admin_api::{
     IntegrationKind, IntegrationStatus, Problem, ProblemSubject, StreamGroupStatus, StreamStatus,
 };
 
-use super::problems::{cause, problem};
+use broker_problems::{cause, problem};
 
 /// Streams that take no messages.
 pub(super) fn failures(all: &[IntegrationStatus]) -> Vec<Problem> {

@@ -5,8 +5,7 @@ use broker_admin_api::{
 };
 use serde_json::json;
 
-use super::Report;
-use super::problems::Facts;
+use super::{Report, facts, problems};
 
 const NOW: i64 = 1_800_000_000;
 
@@ -49,7 +48,8 @@ fn silence(reports: &mut Vec<Report>, is_down: bool) -> SilentBroker {
 
 fn judge(reports: &[Report], silent: &[SilentBroker]) -> (Health, Vec<String>) {
     let is_alone = reports.len() + silent.len() == 1;
-    let (health, problems) = Facts { reports, silent, is_alone, now: NOW }.judge();
+    let facts = facts(reports, silent, is_alone, NOW);
+    let (health, problems) = facts.judge(problems(&facts));
     assert!(problems.iter().all(|problem| problem.next_step.ends_with('.')));
     (health, problems.into_iter().map(|problem| problem.title).collect())
 }
@@ -135,7 +135,7 @@ fn a_failing_rule_is_critical_once_its_queue_drops_messages() {
             Some(QueueStatus { messages, messages_max: 100, dropped, ..Default::default() });
         let rule = IntegrationStatus { queue, ..disconnected(IntegrationKind::Rule, "store") };
         reports[0].status.integrations = vec![rule];
-        Facts { reports: &reports, silent: &[], is_alone: true, now: NOW }.judge().1[0].severity
+        problems(&facts(&reports, &[], true, NOW))[0][0].severity
     };
     assert_eq!(severity(10, 5), ProblemSeverity::Warning);
     assert_eq!(severity(100, 5), ProblemSeverity::Critical);

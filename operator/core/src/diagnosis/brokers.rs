@@ -1,6 +1,7 @@
 //! The symptoms of one broker: volume, pod, process, links and certificates. Pure.
 
 use broker_admin_api::BrokerStatus;
+use broker_problems::BrokerProblem;
 use jiff::{SignedDuration, Timestamp};
 
 use super::objects::certificate;
@@ -85,26 +86,25 @@ fn crash(evidence: &Evidence, broker: &BrokerEvidence, seen: &PodEvidence) -> Op
 
 fn of_answer(evidence: &Evidence, broker: &BrokerEvidence, status: &BrokerStatus) -> Vec<Symptom> {
     let object = broker.object();
-    let mut symptoms = Vec::new();
-    if status.drain.draining && !status.drain.is_by_operator() {
-        let message = "it was drained by hand: it takes no clients, and rollouts wait";
-        let advice = format!("{} drain {} --undo", evidence.command, broker.name);
-        symptoms.push(Symptom::problem(Area::Broker, &object, message, &advice));
-    } else if !status.ready {
-        let message = format!("it takes no clients: {}", status.ready_message);
-        symptoms.push(Symptom::problem(Area::Readiness, &object, message, &logs(evidence, broker)));
-    }
-    // A link to a broker that is down says nothing new.
-    for other in evidence.brokers.iter().filter_map(BrokerEvidence::status) {
-        let links = || status.peers.iter().filter(|link| link.name == other.name);
-        if let Some(error) = links().find_map(|link| link.last_error.as_ref())
-            && !links().any(|link| link.outbound)
-        {
-            let message = format!("it has no link to {}: {error}", other.name);
-            let advice = "check the network between the brokers";
-            symptoms.push(Symptom::problem(Area::Broker, &object, message, advice));
+    let responding = Vec::from_iter(evidence.brokers.iter().filter_map(BrokerEvidence::status));
+    let symptom = |problem| match problem {
+        BrokerProblem::ManuallyDrained => {
+            let message = "it was drained by hand: it takes no clients, and rollouts wait";
+            let advice = format!("{} drain {} --undo", evidence.command, broker.name);
+            Some(Symptom::problem(Area::Broker, &object, message, &advice))
         }
-    }
+        BrokerProblem::NotReady => {
+            let message = format!("it takes no clients: {}", status.ready_message);
+            Some(Symptom::problem(Area::Readiness, &object, message, &logs(evidence, broker)))
+        }
+        BrokerProblem::Link(peer, error) => {
+            let message = format!("it has no link to {peer}: {}", error?);
+            let advice = "check the network between the brokers";
+            Some(Symptom::problem(Area::Broker, &object, message, advice))
+        }
+    };
+    let problems = BrokerProblem::of(status, &responding);
+    let mut symptoms = Vec::from_iter(problems.into_iter().filter_map(symptom));
     let served = [&status.certificates.server, &status.certificates.peer];
     let end = served.into_iter().flatten().map(|served| served.not_after).min();
     let end = end.and_then(|end| Timestamp::from_second(end).ok());

@@ -1,29 +1,68 @@
-//! From the brokers' reports to what is wrong, causes first. Pure.
+//! The catalogue of problems that follow from broker statuses, for the console and the plugin. Pure.
+
+mod resources;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker_admin_api::ProblemSeverity::{Critical, Warning};
 use broker_admin_api::{
-    BrokerState, BrokerStatus, DiagnosisReport, Health, IntegrationStatus, Problem,
-    ProblemSeverity, ProblemSubject, ReceivedDiagnosis, SilentBroker,
+    BrokerState, BrokerStatus, DiagnosisReport, Health, Problem, ProblemSeverity, ProblemSubject,
+    ReceivedDiagnosis, SilentBroker,
 };
-
-use super::{Report, integrations, streams};
 
 /// Further problems show when the first ones are solved.
 const PROBLEMS_MAX: usize = 100;
 
 /// What one broker has learnt of the cluster.
-pub(super) struct Facts<'a> {
-    pub(super) reports: &'a [Report],
-    pub(super) silent: &'a [SilentBroker],
-    pub(super) is_alone: bool,
+pub struct Facts<'a> {
+    /// The brokers that responded.
+    pub statuses: Vec<&'a BrokerStatus>,
+    /// The brokers that did not.
+    pub silent: &'a [SilentBroker],
+    /// Whether any broker is in contact with a leader.
+    pub has_quorum: bool,
+    /// Whether any broker has recently dropped messages for its clients.
+    pub is_losing: bool,
+    /// The operator's latest report to any broker.
+    pub diagnosis: Option<&'a ReceivedDiagnosis>,
+    /// Whether the broker is stand-alone.
+    pub is_alone: bool,
     /// Unix seconds.
-    pub(super) now: i64,
+    pub now: i64,
+}
+
+/// A problem in one broker's status.
+#[derive(Debug, PartialEq, Eq)]
+pub enum BrokerProblem<'a> {
+    /// A user, not the operator, has drained it.
+    ManuallyDrained,
+    /// It accepts no clients for another reason.
+    NotReady,
+    /// Its link to this peer is down or unstable. A link that is down may have an error.
+    Link(&'a str, Option<&'a str>),
+}
+
+impl<'a> BrokerProblem<'a> {
+    /// The problems of a broker. Only links to `responding` brokers count.
+    pub fn of(status: &'a BrokerStatus, responding: &[&'a BrokerStatus]) -> Vec<Self> {
+        let readiness = match status.drain.draining && !status.drain.is_by_operator() {
+            true => Some(Self::ManuallyDrained),
+            false => (!status.ready).then_some(Self::NotReady),
+        };
+        let links = responding.iter().filter_map(|&peer| {
+            let links = || status.peers.iter().filter(|link| link.name == peer.name);
+            let is_down = !links().any(|link| link.outbound);
+            let error = links().find_map(|link| link.last_error.as_deref()).filter(|_| is_down);
+            let is_broken = links().any(|link| link.node_id == Some(peer.node_id))
+                && (is_down || status.unstable_links.contains(&peer.name));
+            (is_broken || error.is_some()).then_some(Self::Link(&peer.name, error))
+        });
+        readiness.into_iter().chain(links).collect()
+    }
 }
 
 /// A problem with its title, its detail and the next step.
-pub(super) fn problem(
+pub fn problem(
     severity: ProblemSeverity,
     subject: ProblemSubject,
     name: Option<&str>,
@@ -34,14 +73,16 @@ pub(super) fn problem(
 }
 
 /// A broker's own words as a sentence. They may begin with a name, so their case stays.
-pub(super) fn cause(words: &str) -> String {
+pub fn cause(words: &str) -> String {
     format!("Cause: {}.", words.trim_end_matches('.'))
 }
 
 impl Facts<'_> {
     /// Each group of problems can cause those behind it. What does no harm yet comes last.
-    pub(super) fn judge(&self) -> (Health, Vec<Problem>) {
-        let all = IntegrationStatus::merge(self.statuses().flat_map(|of| &of.integrations));
+    /// `failures` and `warnings` are those of the declared kinds.
+    pub fn judge(&self, [failures, warnings]: [Vec<Problem>; 2]) -> (Health, Vec<Problem>) {
+        let (lagging, warnings) =
+            warnings.into_iter().partition(|it| it.subject == ProblemSubject::Stream);
         let groups = [
             Vec::from_iter(self.quorum()),
             self.silent.iter().map(|silent| self.silence(silent)).collect(),
@@ -51,39 +92,25 @@ impl Facts<'_> {
             self.links(),
             self.sources(),
             self.certificate_files(),
-            integrations::broken_schemas(&all),
-            integrations::broken_extensions(&all),
-            streams::failures(&all),
-            integrations::failures(&all),
+            failures,
             Vec::from_iter(self.losses()),
             self.findings(),
             self.limits(Warning),
-            streams::late_groups(&all, self.now),
+            lagging,
             self.expiring_certificates(),
-            integrations::dead_letters(&all),
-            integrations::failed_messages(&all, self.now),
+            warnings,
         ];
         let problems: Vec<_> = groups.into_iter().flatten().take(PROBLEMS_MAX).collect();
         let health = match problems.is_empty() {
-            _ if !self.has_quorum() || !self.may_serve() => Health::Down,
+            _ if !self.has_quorum || !self.may_serve() => Health::Down,
             true => Health::Well,
             false => Health::Degraded,
         };
         (health, problems)
     }
 
-    pub(super) fn has_quorum(&self) -> bool {
-        self.reports.iter().any(|report| report.hears_leader)
-    }
-
-    /// The operator's latest report to any broker.
-    pub(super) fn diagnosis(&self) -> Option<&ReceivedDiagnosis> {
-        let all = self.reports.iter().filter_map(|report| report.diagnosis.as_ref());
-        all.min_by_key(|diagnosis| diagnosis.age_seconds)
-    }
-
-    pub(super) fn statuses(&self) -> impl Iterator<Item = &BrokerStatus> {
-        self.reports.iter().map(|report| &report.status)
+    fn statuses(&self) -> impl Iterator<Item = &BrokerStatus> {
+        self.statuses.iter().copied()
     }
 
     /// A silent broker with a link runs, and may be of an older version.
@@ -98,7 +125,7 @@ impl Facts<'_> {
 
     fn quorum(&self) -> Option<Problem> {
         // A broker that stands alone only says that it is not ready.
-        if self.has_quorum() || self.is_alone {
+        if self.has_quorum || self.is_alone {
             return None;
         }
         let newest = self.statuses().max_by_key(|status| status.raft.membership_log_index);
@@ -141,14 +168,13 @@ impl Facts<'_> {
         let mut links = self.statuses().flat_map(|of| &of.peers).filter(|to| to.name == *broker);
         let why = cause(links.find_map(|link| link.last_error.as_ref()).unwrap_or(reason));
         let detail = format!("{why} The numbers here lack its part.");
-        let severity = if self.has_quorum() { Warning } else { Critical };
+        let severity = if self.has_quorum { Warning } else { Critical };
         problem(severity, ProblemSubject::Broker, Some(broker), [&title, &detail, next_step])
     }
 
     fn unready(&self) -> Vec<Problem> {
         // The missing quorum explains them all.
-        let unready =
-            self.statuses().filter(|of| !of.ready && (self.has_quorum() || self.is_alone));
+        let unready = self.statuses().filter(|of| !of.ready && (self.has_quorum || self.is_alone));
         let one = |BrokerStatus { name, state, ready_message, .. }: &BrokerStatus| {
             let next_step = match state {
                 _ if self.is_alone => "Wait for the end of its start, and read its log.",
@@ -168,10 +194,9 @@ impl Facts<'_> {
     fn links(&self) -> Vec<Problem> {
         let mut broken = BTreeMap::<_, BTreeSet<_>>::new();
         for status in self.statuses() {
-            let answers = |id| self.statuses().any(|other| Some(other.node_id) == id);
-            for peer in status.peers.iter().filter(|peer| answers(peer.node_id)) {
-                if !peer.outbound || status.unstable_links.contains(&peer.name) {
-                    broken.entry(&*peer.name).or_default().insert(&*status.name);
+            for problem in BrokerProblem::of(status, &self.statuses) {
+                if let BrokerProblem::Link(peer, _) = problem {
+                    broken.entry(peer).or_default().insert(&*status.name);
                 }
             }
         }
@@ -203,12 +228,11 @@ impl Facts<'_> {
             "In the last minute, queues were full or subscribers read too slowly.",
             "Sort the clients by drops or by queue. Make them faster, or raise their limits.",
         ];
-        let is_losing = self.reports.iter().any(|report| report.is_losing);
-        is_losing.then(|| problem(Warning, ProblemSubject::Clients, None, texts))
+        self.is_losing.then(|| problem(Warning, ProblemSubject::Clients, None, texts))
     }
 
     fn findings(&self) -> Vec<Problem> {
-        let fresh = self.diagnosis().filter(|of| of.age_seconds <= DiagnosisReport::FRESH_SECONDS);
+        let fresh = self.diagnosis.filter(|of| of.age_seconds <= DiagnosisReport::FRESH_SECONDS);
         let findings = fresh.iter().flat_map(|diagnosis| &diagnosis.findings);
         let problems = findings.map(|finding| {
             let title = format!("The operator reports a problem with {}", finding.object);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use broker_admin_api::ProblemSeverity::{Critical, Warning};
 use broker_admin_api::{BrokerStatus, Fill, Problem, ProblemSeverity, ProblemSubject, Usage};
 
-use super::problems::{Facts, cause, problem};
+use super::{Facts, cause, problem};
 
 const NEARLY_FULL_PERCENT: u64 = 90;
 /// A disk with this much room is not nearly full, however large it is.
