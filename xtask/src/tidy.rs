@@ -34,8 +34,12 @@ const PURE: [&str; 16] = [
     "operator-mosquitto",
 ];
 
-/// Folders of pure code, and words that must not stand in it.
-const LAYERS: [(&str, &[&str]); 22] = [
+/// Directories, and the names that their code must not use: I/O, or modules of a higher layer.
+const LAYERS: [(&str, &[&str]); 26] = [
+    ("broker/kinds/src/integrations", &["crate::extensions", "crate::table", "crate::Kinds"]),
+    ("broker/kinds/src/schemas", &["crate::extensions", "crate::integrations", "crate::table"]),
+    ("broker/kinds/src/extensions", &["crate::schemas", "crate::integrations", "crate::table"]),
+    ("broker/shared/problems/src", PURE_FILE),
     ("broker/shared/extension/src", PURE_FILE),
     ("broker/shared/wasm/src", PURE_FILE),
     ("broker/shared/certificates/src", PURE_FILE),
@@ -133,7 +137,7 @@ fn layers(name: &str, text: &str, breaches: &mut Vec<String>) {
         let mut found: Vec<_> = words.filter(|word| !is_test && has_word(line, word)).collect();
         found.dedup();
         for word in found {
-            breaches.push(format!("{name}:{}: {word} in pure code", number + 1));
+            breaches.push(format!("{name}:{}: {word} is not allowed in this layer", number + 1));
         }
         for word in UNFINISHED.iter().filter(|word| line.contains(**word)) {
             breaches.push(format!("{name}:{}: {word}", number + 1));

@@ -62,9 +62,9 @@ async fn backup(
         }
     };
     let header = BackupHeader {
-        cluster_id: context.facts.cluster_id.clone(),
+        cluster_id: context.identity.cluster_id.clone(),
         written_by: context.links.name().to_owned(),
-        broker_version: context.facts.version.clone(),
+        broker_version: context.version.to_owned(),
         created_at: now(),
         log_index: copy.log_index,
         log_term: copy.log_term,
@@ -258,7 +258,7 @@ fn check_origin(
     header: &BackupHeader,
     allow_foreign: bool,
 ) -> Result<(), Refusal> {
-    let own = &context.facts.cluster_id;
+    let own = &context.identity.cluster_id;
     if header.cluster_id == *own || allow_foreign {
         return Ok(());
     }

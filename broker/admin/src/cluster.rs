@@ -28,7 +28,7 @@ async fn cluster(State(context): State<AdminContext>) -> Json<ClusterView> {
         meta.members.iter().map(|one| member(&context, &meta, one)).collect();
     members.sort_by(|one, other| one.name.cmp(&other.name));
     Json(ClusterView {
-        cluster_id: context.facts.cluster_id.clone(),
+        cluster_id: context.identity.cluster_id.clone(),
         answered_by: context.links.name().to_owned(),
         term: meta.term,
         leader: meta.leader.map(|leader| NodeId(leader.0)),

@@ -41,7 +41,7 @@ async fn begin(
         "drain asked for"
     );
     // The hub closes the gate and has the workers move their clients.
-    if context.drain.send_replace(drain).is_some() != request.enabled {
+    if context.hub.drain().send_replace(drain).is_some() != request.enabled {
         let deed = if request.enabled { "began" } else { "ended" };
         acted(Note::action(actor, format!("{deed} a drain of {}", context.links.name())));
     }
@@ -55,7 +55,7 @@ async fn status(State(context): State<AdminContext>) -> Json<DrainStatus> {
 /// How far it has come.
 pub(super) fn read(context: &AdminContext) -> DrainStatus {
     let connections = context.workers.iter().map(|w| w.counters.read().engine.connections).sum();
-    let drain = context.drain.borrow();
+    let drain = context.hub.drain().borrow();
     let Some(drain) = &*drain else {
         return DrainStatus { connections, ..DrainStatus::default() };
     };

@@ -55,22 +55,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
-use broker_policy::Revision;
 use futures::FutureExt as _;
 use tokio::net::TcpListener;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 use crate::history::History;
 use crate::metrics::Metrics;
-use broker_cluster::Links;
-use broker_cluster::hub::{Drain, Hub};
-use broker_cluster::meta::MetaGroup;
 use broker_cluster::records::Records;
-use broker_cluster::threads::{Gate, ListenerCounters, WorkerHandle};
-use broker_kinds::integrations::Integrations;
-use broker_services::login::Logins;
-use broker_tls::TlsStore;
 
 use serve::{serve, serve_open};
 
@@ -132,102 +124,47 @@ async fn bind(listen: SocketAddr) -> io::Result<(TcpListener, SocketAddr)> {
 pub fn context(parts: AdminParts) -> AdminContext {
     let started_at = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     parts.meta.state().set_started_at(broker_core::types::Millis(started_at * 1_000));
-    let gauges = Arc::new(usage::Gauges::of(&parts));
-    let desk = Arc::new(login::Desk::of(&parts));
-    let metrics = Metrics::new(parts.clone());
-    let history = Arc::new(History::new(parts.clone()));
     AdminContext {
-        facts: Arc::new(NodeFacts {
-            cluster_id: parts.identity.cluster_id,
-            version: parts.version.to_owned(),
-            config_digest: parts.config_digest,
-            started_at: i64::try_from(started_at).unwrap_or(i64::MAX),
-            started: Instant::now(),
-        }),
+        started_at: i64::try_from(started_at).unwrap_or(i64::MAX),
+        started: Instant::now(),
         records: Records::new(parts.meta.clone()),
-        logins: parts.logins,
-        integrations: parts.integrations,
-        schemas: parts.schemas,
-        extensions: parts.extensions,
-        metrics_need_viewer: parts.config.cluster.as_ref().is_some_and(|of| of.metrics_need_viewer),
-        meta: parts.meta,
-        links: parts.links,
-        workers: parts.workers,
-        gate: parts.gate,
-        listeners: parts.listeners.into(),
-        enforced: parts.hub.enforced(),
-        drain: parts.hub.drain().clone(),
-        hub: parts.hub,
-        tls: parts.tls,
         backups: Arc::new(Semaphore::new(1)),
-        gauges,
-        history,
+        gauges: Arc::new(usage::Gauges::of(&parts)),
+        desk: Arc::new(login::Desk::of(&parts)),
+        metrics: Arc::new(Metrics::new(parts.clone())),
+        metrics_need_viewer: parts.config.cluster.as_ref().is_some_and(|of| of.metrics_need_viewer),
+        history: Arc::new(History::new(parts.clone())),
         diagnosis: Arc::default(),
-        files: parts.files,
-        config: parts.config,
-        desk,
         moves: Arc::default(),
         live: live::Desk::default(),
-        metrics: Arc::new(move || metrics.text()),
+        parts: Arc::new(parts),
     }
 }
 
-/// What does not change while the process lives.
-#[derive(Debug, Clone)]
-pub struct NodeFacts {
-    /// The cluster this broker belongs to.
-    pub cluster_id: String,
-    /// Version of the binary.
-    pub version: String,
-    /// SHA-256 of the configuration file, lower-case hexadecimal.
-    pub config_digest: String,
-    /// When the process started, Unix seconds.
-    pub started_at: i64,
-    /// The same moment by the monotonic clock.
-    pub started: Instant,
-}
-
-/// Writes `/metrics`.
-pub type MetricsText = Arc<dyn Fn() -> String + Send + Sync>;
-
-/// What the handlers work with. Cheap to clone.
+/// The state of the request handlers. It dereferences to the broker's parts, and is cheap to clone.
 #[derive(Clone)]
 pub struct AdminContext {
-    /// What does not change.
-    pub facts: Arc<NodeFacts>,
-    /// Consensus.
-    pub meta: MetaGroup,
-    /// The other brokers.
-    pub links: Links,
-    /// The workers, for counters and for draining.
-    pub workers: Arc<[WorkerHandle]>,
-    /// Whether clients may come in.
-    pub gate: Gate,
-    /// The revision that every worker enforces; `None` before the first.
-    pub enforced: watch::Receiver<Option<Revision>>,
-    /// How the broker is drained; `None` when it is not.
-    pub drain: watch::Sender<Option<Drain>>,
-    /// The hub.
-    pub hub: Hub,
-    /// Certificates in use.
-    pub tls: Arc<TlsStore>,
-    /// Taken by the one backup or restore that is under way.
-    pub backups: Arc<Semaphore>,
-    /// `/metrics`.
-    pub metrics: MetricsText,
-    metrics_need_viewer: bool,
-    listeners: Arc<[(String, Arc<ListenerCounters>)]>,
+    parts: Arc<AdminParts>,
+    /// When the process started, in Unix seconds and on the monotonic clock.
+    started_at: i64,
+    started: Instant,
     records: Records,
-    logins: Arc<Logins>,
-    integrations: Integrations,
-    schemas: broker_kinds::schemas::InForce,
-    extensions: broker_kinds::extensions::InForce,
+    /// Held by the one backup or restore that is in progress.
+    backups: Arc<Semaphore>,
     gauges: Arc<usage::Gauges>,
+    desk: Arc<login::Desk>,
+    metrics: Arc<Metrics>,
+    metrics_need_viewer: bool,
     history: Arc<History>,
     diagnosis: Arc<overview::Diagnosis>,
-    files: Option<Arc<dyn RightsFiles>>,
-    config: Arc<broker_config::Config>,
-    desk: Arc<login::Desk>,
     moves: Arc<moves::Moves>,
     live: live::Desk,
+}
+
+impl std::ops::Deref for AdminContext {
+    type Target = AdminParts;
+
+    fn deref(&self) -> &AdminParts {
+        &self.parts
+    }
 }

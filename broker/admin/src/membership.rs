@@ -44,7 +44,7 @@ async fn bootstrap(
     body: Body<BootstrapRequest>,
 ) -> Answer<MembershipChanged> {
     let Json(request) = body?;
-    let own = &context.facts.cluster_id;
+    let own = &context.identity.cluster_id;
     if request.cluster_id != *own {
         let message =
             format!("cluster_id {:?}: this broker is configured with {own:?}", request.cluster_id);

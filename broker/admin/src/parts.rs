@@ -9,7 +9,7 @@ use broker_cluster::node_identity::Identity;
 use broker_cluster::threads::{Admission, Gate, ListenerCounters, MemoryCounters, WorkerHandle};
 use broker_tls::TlsStore;
 
-use broker_kinds::integrations::Integrations;
+use broker_kinds::Kinds;
 use broker_services::login::Logins;
 use broker_services::totals::Totals;
 
@@ -50,12 +50,8 @@ pub struct AdminParts {
     pub logins: Arc<Logins>,
     /// The counters of publishing by HTTP.
     pub http: Arc<broker_services::http::PublishCounters>,
-    /// Rules, sinks and bridges.
-    pub integrations: Integrations,
-    /// The compiled schemas, and their counters.
-    pub schemas: broker_kinds::schemas::InForce,
-    /// The loaded extensions, and their counters.
-    pub extensions: broker_kinds::extensions::InForce,
+    /// Integrations, schemas, extensions and streams.
+    pub kinds: Kinds,
     /// The policy files of a broker that stands alone.
     pub files: Option<Arc<dyn crate::RightsFiles>>,
 }

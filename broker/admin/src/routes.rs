@@ -9,7 +9,8 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{self, MethodRouter};
 use axum::{Json, Router};
 use broker_admin_api::AdminRole::{self, Viewer};
-use broker_admin_api::{Reason, path};
+use broker_admin_api::{IntegrationKind as Kind, Reason, path};
+use broker_kinds::table::ALL;
 use broker_process::blocking::spawn_blocking;
 use serde_json::Value;
 
@@ -17,7 +18,7 @@ use super::guard::{self, Guard};
 use super::peers::Served;
 use super::refusal::Refusal;
 use super::route::{Answer, Route, get};
-use super::{AdminContext, status};
+use super::{AdminContext, extensions, rules, schemas, status, streams};
 
 /// Longest time of a request; above what the meta group gives a step.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
@@ -53,7 +54,6 @@ pub(super) fn table() -> impl Iterator<Item = Route> {
         super::cluster::routes(),
         super::definitions::routes(),
         super::drain::routes(),
-        super::extensions::routes(),
         super::history::routes(),
         super::login::routes(),
         super::membership::routes(),
@@ -66,14 +66,11 @@ pub(super) fn table() -> impl Iterator<Item = Route> {
         super::revocation::routes(),
         super::rights::routes(),
         super::rule_trial::routes(),
-        super::rules::routes(),
-        super::schemas::routes(),
         super::status::routes(),
-        super::streams::routes(),
         super::timeline::routes(),
         super::token::routes(),
     ];
-    areas.into_iter().flatten()
+    areas.into_iter().chain(ALL.iter().map(|kind| of_kind(*kind).0)).flatten()
 }
 
 /// All questions that peers may ask.
@@ -81,17 +78,25 @@ pub(super) fn questions() -> Vec<Served> {
     let areas = [
         super::clients::questions(),
         super::certificates::questions(),
-        super::extensions::questions(),
         super::login::questions(),
         super::live::questions(),
         super::messages::questions(),
         super::history::questions(),
         super::overview::questions(),
-        super::rules::questions(),
-        super::schemas::questions(),
         super::timeline::questions(),
     ];
-    areas.into_iter().flatten().collect()
+    areas.into_iter().chain(ALL.iter().map(|kind| of_kind(*kind).1)).flatten().collect()
+}
+
+/// The routes and peer queries of a declared kind. Sinks and bridges share those of rules.
+fn of_kind(kind: Kind) -> (Vec<Route>, Vec<Served>) {
+    match kind {
+        Kind::Rule => (rules::routes(), rules::questions()),
+        Kind::Schema => (schemas::routes(), schemas::questions()),
+        Kind::Extension => (extensions::routes(), extensions::questions()),
+        Kind::Stream => (streams::routes(), Vec::new()),
+        Kind::Sink | Kind::Bridge | Kind::Unknown => Default::default(),
+    }
 }
 
 fn probes() -> Router<AdminContext> {
@@ -179,7 +184,7 @@ async fn readyz(State(context): State<AdminContext>) -> (StatusCode, String) {
 
 async fn metrics(State(context): State<AdminContext>) -> Result<String, Refusal> {
     // Sampling many queues would hold up the acceptors, which share this thread.
-    Ok(spawn_blocking(move || (context.metrics)()).await?)
+    Ok(spawn_blocking(move || context.metrics.text()).await?)
 }
 
 async fn document() -> Answer<Value> {

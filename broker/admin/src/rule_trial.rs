@@ -25,7 +25,7 @@ use super::caller::Caller;
 use super::refusal::Refusal;
 use super::route::{Answer, Body, Route, post};
 use crate::history::since_1970;
-use broker_kinds::integrations::STACK_BYTES;
+use broker_kinds::STACK_BYTES;
 use broker_process::blocking::aside;
 
 const MESSAGES_MAX: usize = 100;
@@ -80,7 +80,7 @@ async fn test(
         let message = format!("send at most {MESSAGES_MAX} messages at a time");
         return Err(Refusal::new(Reason::InvalidField, message));
     }
-    let schemas = context.schemas.current();
+    let schemas = context.kinds.schemas.current();
     let trial = move |rule| match rule {
         Ok(rule) => {
             let results = try_all(&rule, &seen_by(role, schemas), &messages, TIME_MAX);

@@ -42,12 +42,12 @@ impl Question for Statuses {
     type Part = Vec<IntegrationStatus>;
 
     async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, Refusal> {
-        Ok(context.integrations.status())
+        Ok(context.kinds.integrations.status())
     }
 }
 
 async fn status(State(context): State<AdminContext>) -> Json<Vec<IntegrationStatus>> {
-    Json(context.integrations.status())
+    Json(context.kinds.integrations.status())
 }
 
 async fn all(
@@ -66,7 +66,7 @@ async fn list(
     body: Body<DeadLetterRequest>,
 ) -> Answer<DeadLetterList> {
     let Json(request) = body?;
-    let list = context.integrations.dead_letters(&request).await?;
+    let list = context.kinds.integrations.dead_letters(&request).await?;
     let (kind, name) = (request.kind.as_str(), request.name);
     broker_services::audit::acted(Note::action(
         actor,
@@ -84,7 +84,7 @@ async fn dispose(
     let Json(request) = body?;
     // The task goes on if the caller hangs up, so no letter is left in both queues.
     let task = tokio::spawn(async move {
-        let result = context.integrations.dispose(&request, disposal).await;
+        let result = context.kinds.integrations.dispose(&request, disposal).await;
         let count = match &result {
             Ok(DeadLettersTaken { taken: 0, .. }) | Err(DeadLetterError::Unknown { .. }) => {
                 return result;

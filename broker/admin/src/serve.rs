@@ -125,7 +125,8 @@ async fn connection(
     let stream = permit.run(tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake)).await???;
     // The verifier has checked the chain against the admin intermediate, where there is one.
     let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-    let certificate = leaf.and_then(|leaf| Certificate::read(leaf, &port.context.facts.cluster_id));
+    let certificate =
+        leaf.and_then(|leaf| Certificate::read(leaf, &port.context.identity.cluster_id));
     let peer = Peer::new(address, certificate.map(Proof::Certificate));
     serve_peer(stream, port, peer).await
 }

@@ -26,11 +26,7 @@ pub fn socket_path(data_dir: &Path) -> PathBuf {
 /// Opens the socket with the console, or the first integration, schema or extension. Serves until it is dropped.
 pub async fn serve_socket(path: PathBuf, has_console: bool, context: AdminContext) {
     if !has_console {
-        tokio::select! {
-            () = context.integrations.any() => {}
-            () = context.schemas.any() => {}
-            () = context.extensions.any() => {}
-        }
+        context.kinds.any().await;
     }
     let file = SocketFile(path);
     let path = file.0.display();

@@ -26,15 +26,15 @@ async fn own(State(context): State<AdminContext>) -> Json<BrokerStatus> {
 /// Reads everything that the operator plans by.
 pub(super) fn read(context: &AdminContext) -> BrokerStatus {
     let meta = context.meta.status();
-    let draining = context.drain.borrow().is_some();
+    let draining = context.hub.drain().borrow().is_some();
     let readings = || context.workers.iter().map(|worker| worker.counters.read().engine);
     let ready_message = readiness(context);
     let level = *context.meta.feature_level().borrow();
     BrokerStatus {
         name: context.links.name().to_owned(),
         node_id: NodeId(context.links.node_id().0),
-        cluster_id: context.facts.cluster_id.clone(),
-        version: context.facts.version.clone(),
+        cluster_id: context.identity.cluster_id.clone(),
+        version: context.version.to_owned(),
         feature_level: FEATURE_LEVEL_MAX.into(),
         cluster_feature_level: level.into(),
         state: match meta.phase {
@@ -53,21 +53,15 @@ pub(super) fn read(context: &AdminContext) -> BrokerStatus {
         sessions: readings().map(|engine| engine.sessions).sum(),
         drain: super::drain::read(context),
         moves: Some(super::moves::read(context)),
-        config_digest: context.facts.config_digest.clone(),
+        config_digest: context.config_digest.clone(),
         certificates: certificates(context),
         peers: peers(context, &meta),
         unstable_links: context.links.status().unstable,
-        started_at: context.facts.started_at,
-        uptime_seconds: context.facts.started.elapsed().as_secs(),
+        started_at: context.started_at,
+        uptime_seconds: context.started.elapsed().as_secs(),
         usage: Some(super::usage::read(context)),
         failing_sources: context.logins.failing(),
-        integrations: [
-            context.integrations.status(),
-            super::schemas::own(context, None),
-            context.extensions.status(&context.meta, None),
-            context.integrations.stream_status(),
-        ]
-        .concat(),
+        integrations: context.kinds.statuses(),
     }
 }
 
@@ -82,7 +76,7 @@ fn connects(context: &AdminContext) -> Connects {
 
 /// Why clients may not come in; `None` when they may.
 pub(super) fn readiness(context: &AdminContext) -> Option<String> {
-    if context.drain.borrow().is_some() {
+    if context.hub.drain().borrow().is_some() {
         return Some("the broker is being drained".to_owned());
     }
     match context.gate.state() {
@@ -128,7 +122,7 @@ fn raft(meta: &MetaStatus) -> RaftStatus {
 }
 
 fn policy(context: &AdminContext) -> PolicyStatus {
-    let enforced = *context.enforced.borrow();
+    let enforced = *context.hub.enforced().borrow();
     let policy = context.meta.policy().borrow().policy.clone();
     let counts = policy.counts();
     PolicyStatus {

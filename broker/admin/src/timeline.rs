@@ -47,7 +47,7 @@ async fn read(
     context: &AdminContext,
     is_wanted: impl Fn(&Entry) -> bool,
 ) -> Result<Found, Refusal> {
-    let started_at = u64::try_from(context.facts.started_at).unwrap_or(0);
+    let started_at = u64::try_from(context.started_at).unwrap_or(0);
     let mut found = Found { entries: Vec::new(), remembered_since_ms: started_at * 1_000 };
     for worker in context.workers.iter() {
         let mut next = Some(0);

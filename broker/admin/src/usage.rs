@@ -46,7 +46,7 @@ impl Gauges {
 
 /// Compares each counter with its limit.
 pub(super) fn read(context: &AdminContext) -> Usage {
-    let AdminContext { gauges, meta, workers, .. } = context;
+    let (gauges, meta, workers) = (&context.gauges, &context.meta, &context.workers);
     let Config { sessions, retained, .. } = &*gauges.config;
     let (durable, kept) = (meta.state().totals(), meta.retained().totals());
     let engines = || workers.iter().map(|worker| worker.counters.read().engine);

@@ -1,5 +1,61 @@
 //! Runs the resources that users declare: integrations, schemas, extensions and streams.
+//!
+//! `table` uses all other modules, and `integrations` uses `schemas`. `cargo xtask tidy` rejects cycles.
 
 pub mod extensions;
 pub mod integrations;
+mod queues;
 pub mod schemas;
+pub mod table;
+
+use futures::FutureExt as _;
+use tokio::task::JoinSet;
+
+/// The evaluation of SQL recurses. Only touched pages cost memory.
+pub const STACK_BYTES: usize = 8 << 20;
+
+/// The running objects of all declared kinds. Cheap to clone.
+#[derive(Clone)]
+pub struct Kinds {
+    /// Rules, sinks, bridges and streams.
+    pub integrations: integrations::Integrations,
+    /// The compiled schemas.
+    pub schemas: schemas::InForce,
+    /// The loaded extensions.
+    pub extensions: extensions::InForce,
+}
+
+impl Kinds {
+    /// Starts the tasks that apply the records. They start no thread until a record needs one.
+    pub fn start(
+        tasks: &mut JoinSet<()>,
+        (schemas, schema_site): (schemas::InForce, broker_gate::Site),
+        (extensions, site): (extensions::InForce, extensions::Site),
+    ) -> Self {
+        tasks.spawn(schemas.clone().follow(site.meta.clone(), schema_site).boxed());
+        tasks.spawn(schemas.clone().log_failures().boxed());
+        tasks.spawn(site.feeds.clone().judge_due().boxed());
+        tasks.spawn(extensions.clone().follow(site.clone()).boxed());
+        let (integrations, supervisor) = integrations::Integrations::new(integrations::Site {
+            meta: site.meta,
+            feeds: site.feeds,
+            cluster_name: site.config.cluster.as_ref().map(|cluster| cluster.name.clone()),
+            data_dir: site.config.data_dir.clone(),
+            readings: Default::default(),
+            schemas: schemas.clone(),
+            records_in: table::records_in,
+            plan: table::plan,
+        });
+        tasks.spawn(supervisor.run(site.config.cluster.is_some().then_some(site.gate)).boxed());
+        Self { integrations, schemas, extensions }
+    }
+
+    /// Waits until there is an object of any kind.
+    pub async fn any(&self) {
+        tokio::select! {
+            () = self.integrations.any() => {}
+            () = self.schemas.any() => {}
+            () = self.extensions.any() => {}
+        }
+    }
+}

@@ -55,7 +55,7 @@ use broker_cluster::storage::count_set_aside;
 use broker_cluster::threads::{
     Admission, Clock, Gate, GateHandle, HUB_QUEUE_MESSAGES_MAX, MemoryCounters, WorkerHandle,
 };
-use broker_kinds::integrations::Integrations;
+use broker_kinds::Kinds;
 use broker_process::telemetry::{self, Chain};
 use broker_services::enrolment::Endpoint;
 use broker_tls::TlsStore;
@@ -186,7 +186,7 @@ struct Broker {
     tls: Arc<TlsStore>,
     cluster: Cluster,
     workers: Workers,
-    integrations: Integrations,
+    kinds: Kinds,
     /// Where the policy comes from, if not from an operator.
     policy: Option<FileStore>,
     /// Whether anything outlives the process.
@@ -292,14 +292,15 @@ async fn start(prepared: Prepared) -> Result<(Broker, mpsc::Receiver<()>), Start
     let http_api = HttpApi::new(&shared, &cluster.meta, sys_tree.clone(), version);
     let workers = Workers::start(shared, handles, inboxes)?;
     let mut tasks = JoinSet::new();
-    let integrations =
+    let kinds =
         pipelines::start(&mut tasks, &config, (&cluster, &workers), clock, &gate, watch.budget);
     let (policy, records) = policy.unzip();
-    let policy = policy.map(|files| FileStore::new(files, &cluster.meta, integrations.clone()));
+    let policy =
+        policy.map(|files| FileStore::new(files, &cluster.meta, kinds.integrations.clone()));
     let keeps = config.durability != Durability::Memory;
     let admission = Arc::clone(&watch.admission);
     let mut broker =
-        Broker { tls, cluster, workers, integrations, policy, keeps, admission, http_api, tasks };
+        Broker { tls, cluster, workers, kinds, policy, keeps, admission, http_api, tasks };
     let parts = admin::parts(&broker, &config, facts, counters, gate.clone(), &watch);
     watch.counters.set_damaged_set_aside(count_set_aside(&config.data_dir));
     let admin = admin::start(&mut broker, &config, parts, prepared.console).await?;

@@ -4,14 +4,13 @@ use std::path::Path;
 use std::sync::Arc;
 
 use broker_config::Config;
-use futures::FutureExt as _;
 use tokio::task::JoinSet;
 
 use super::{Cluster, LoadError, Workers};
 use broker_cluster::Links;
 use broker_cluster::feeds::Feeds;
 use broker_cluster::threads::{Clock, Gate};
-use broker_kinds::integrations::{Integrations, Site};
+use broker_kinds::{Kinds, extensions::Site};
 
 /// Checks a file's SQL and templates, and that this build has the drivers. It connects to nothing.
 pub(super) fn check(config: &Config, path: &Path) -> Result<(), LoadError> {
@@ -45,32 +44,13 @@ pub(super) fn start(
     clock: Clock,
     gate: &Gate,
     budget: Option<u64>,
-) -> Integrations {
+) -> Kinds {
     let Workers { schemas, extensions, .. } = workers;
-    tasks.spawn(schemas.clone().follow(meta.clone(), site(config, links)).boxed());
-    tasks.spawn(schemas.clone().log_failures().boxed());
     let feeds = Feeds::new(meta.clone(), clock)
         .checking_retained_source(config.retained.check_source)
         .with_gates(extensions.after(schemas.gates(meta), meta));
-    tasks.spawn(feeds.clone().judge_due().boxed());
-    tasks.spawn(extensions.clone().follow(broker_kinds::extensions::Site {
-        config: Arc::clone(config),
-        name: links.name().to_owned(),
-        workers: workers.count(),
-        budget,
-        clock,
-        meta: meta.clone(),
-        feeds: feeds.clone(),
-        gate: gate.clone(),
-    }));
-    let (integrations, supervisor) = Integrations::new(Site {
-        meta: meta.clone(),
-        feeds,
-        cluster_name: config.cluster.as_ref().map(|cluster| cluster.name.clone()),
-        data_dir: config.data_dir.clone(),
-        readings: Default::default(),
-        schemas: schemas.clone(),
-    });
-    tasks.spawn(supervisor.run(config.cluster.is_some().then(|| gate.clone())).boxed());
-    integrations
+    let (name, workers, meta) = (links.name().to_owned(), workers.count(), meta.clone());
+    let (schema_site, config, gate) = (site(config, links), Arc::clone(config), gate.clone());
+    let site = Site { config, name, workers, budget, clock, meta, feeds, gate };
+    Kinds::start(tasks, (schemas.clone(), schema_site), (extensions.clone(), site))
 }

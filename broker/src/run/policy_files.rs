@@ -14,7 +14,7 @@ use broker_records::{Actor, Owner, Via};
 
 use super::mosquitto::TransientFolder;
 use crate::control::{check_writable, create_document};
-use broker_kinds::integrations::records_of;
+use broker_kinds::table::records_of;
 use broker_process::text_file::read_text;
 
 /// Where the policy comes from.

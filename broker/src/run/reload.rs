@@ -9,7 +9,7 @@ use super::policy_files::PolicyFiles;
 use super::{Broker, load_for, schema_files};
 use crate::args::RunArgs;
 use broker_cluster::threads::ToWorker;
-use broker_kinds::integrations::STACK_BYTES;
+use broker_kinds::STACK_BYTES;
 use broker_process::blocking::aside;
 use broker_process::telemetry::{self, Chain};
 

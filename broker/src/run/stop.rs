@@ -18,7 +18,7 @@ const WILLS_TIMEOUT: Duration = Duration::from_secs(2);
 /// Stops accepting, tells the clients, hands leadership over, and closes what is open.
 pub(super) async fn stop(broker: Broker) {
     tracing::info!("stopping");
-    let Broker { cluster, workers, integrations, mut tasks, .. } = broker;
+    let Broker { cluster, workers, kinds, mut tasks, .. } = broker;
     // Acceptors and the admin API end where they wait; the ports are free with that.
     tasks.shutdown().await;
     let all = async {
@@ -27,7 +27,7 @@ pub(super) async fn stop(broker: Broker) {
             workers.leave().await;
         }
         let _ = tokio::time::timeout(WILLS_TIMEOUT, cluster.meta.own_wills_ended()).await;
-        let (threads, ()) = tokio::join!(workers.stop(), integrations.stop());
+        let (threads, ()) = tokio::join!(workers.stop(), kinds.integrations.stop());
         // While clients take their leave the cluster stays: what they sent last is still forwarded.
         if joined(threads, worker::STOP_TIMEOUT * 2).await.is_err() {
             tracing::warn!("workers did not end in time");

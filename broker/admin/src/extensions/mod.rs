@@ -6,7 +6,7 @@ use axum::extract::State;
 use axum::{Extension, Json};
 use broker_admin_api::AdminRole::{Operator, Viewer};
 use broker_admin_api::{
-    DisconnectRequest, ExtensionDetail, ExtensionList, ExtensionRequest, Gathered,
+    DisconnectRequest, ExtensionDetail, ExtensionList, ExtensionRequest, Gathered, IntegrationKind,
     IntegrationStatus, Reason, path,
 };
 use broker_extension::ExtensionRecord;
@@ -51,8 +51,8 @@ impl Question for Statuses {
     type Part = Vec<IntegrationStatus>;
 
     async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, Refusal> {
-        let (extensions, meta) = (context.extensions.clone(), context.meta.clone());
-        Ok(spawn_blocking(move || extensions.status(&meta, self.only.as_deref())).await?)
+        let (kinds, kind) = (context.kinds.clone(), IntegrationKind::Extension);
+        Ok(spawn_blocking(move || kinds.status(kind, self.only.as_deref())).await?)
     }
 }
 
@@ -103,7 +103,7 @@ pub(crate) async fn disconnect_for(context: AdminContext) {
         if under_way.len() >= DISCONNECTS_MAX {
             under_way.join_next().await;
         }
-        let (extension, client_id, done) = context.extensions.next_disconnect().await;
+        let (extension, client_id, done) = context.kinds.extensions.next_disconnect().await;
         let context = context.clone();
         under_way.spawn(async move {
             disconnect(&context, &extension, client_id).await;

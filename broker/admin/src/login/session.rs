@@ -134,7 +134,7 @@ pub(super) fn claim_of(context: &AdminContext, grant: Grant) -> Claim {
 /// A broker that has just started lacks its links and the latest records. It would take a good session for
 /// an ended one, and the page would show the login.
 async fn wait_for_start(context: &AdminContext) {
-    let left = context.facts.started_at.saturating_add(START_SECONDS).saturating_sub(now());
+    let left = context.started_at.saturating_add(START_SECONDS).saturating_sub(now());
     let left = Duration::from_secs(left.clamp(0, START_SECONDS).unsigned_abs());
     let _ = timeout(left, context.gate.clone().wait_for(true)).await;
 }

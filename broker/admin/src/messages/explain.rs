@@ -97,7 +97,7 @@ pub(super) async fn explain(
     let stamp = Stamp::of(Clock::start().now(), &request.client_id, username.as_deref());
     let stamp = Stamp { node: context.links.node_id(), ..stamp };
     let can_be_told = request.qos > 0 && way.delay_seconds.is_none();
-    way.integrations = context.integrations.explain_streams(&stamp, &message, can_be_told);
+    way.integrations = context.kinds.integrations.explain_streams(&stamp, &message, can_be_told);
     if way.integrations.iter().any(|it| it.outcome == WayIntegrationOutcome::Refused) {
         way.drop_reason = Some(REFUSED_BY_STREAM.to_owned());
         return Ok(Json(Gathered { answer: way, silent: Vec::new() }));
@@ -120,7 +120,8 @@ pub(super) async fn explain(
         let topic = message.topic().to_owned();
         way.deliver_hooks = spawn_blocking(move || at_delivery(&policy, &topic)).await?;
     }
-    let (integrations, runs_sql) = (context.integrations, request.payload_base64.is_some());
+    let (integrations, runs_sql) =
+        (context.kinds.integrations.clone(), request.payload_base64.is_some());
     let explain = move || integrations.explain(&stamp, &message, runs_sql);
     let readers = if runs_sql { in_turn(explain).await? } else { spawn_blocking(explain).await? };
     way.integrations.extend(readers);
@@ -174,7 +175,8 @@ async fn at_extensions(
     way: &mut MessageWay,
 ) -> Option<Message> {
     let has_payload = request.payload_base64.is_some();
-    let tried = context.extensions.try_publish(&request.client_id, username, message, has_payload);
+    let tried =
+        context.kinds.extensions.try_publish(&request.client_id, username, message, has_payload);
     let (steps, message) = tried.await;
     let steps = steps.into_iter().map(|(name, why)| WayExtension { name, passes: true, why });
     way.extensions = steps.collect();

@@ -34,7 +34,7 @@ pub(super) async fn publish(
     audit(&actor, format!("published a {kind} to {}", cut(message.topic())));
     let stamp = Stamp::of(context.meta.now(), PUBLISHER, None);
     let publication = Publication { feed: None, stamp, message };
-    match &context.integrations.publish(publication).await.map_err(refusal)?[..] {
+    match &context.kinds.integrations.publish(publication).await.map_err(refusal)?[..] {
         [Accepted::Yes] => Ok(Json(PublishAnswer { warning: None })),
         [Accepted::Marked(reason)] => {
             let warning = format!("the message is diverted or flagged by the {}", reason.reveal());

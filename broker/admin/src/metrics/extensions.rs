@@ -10,7 +10,7 @@ const LABEL: [&str; 1] = ["extension"];
 
 impl Metrics {
     pub(super) fn extensions(&self, page: &mut Page) -> Written {
-        let all = self.parts.extensions.status(&self.parts.meta, None);
+        let all = self.parts.kinds.status(broker_admin_api::IntegrationKind::Extension, None);
         let tallies = || all.iter().filter_map(|s| Some((s.name.as_str(), s.extension.as_ref()?)));
         let mut family = |kind, name: &str, help: &str, value: fn(&ExtensionTally) -> u64| {
             page.labelled(kind, name, help, LABEL, tallies().map(|(of, it)| ([of], value(it))))

@@ -8,7 +8,7 @@ use super::page::{Page, Written};
 
 impl Metrics {
     pub(super) fn schemas(&self, page: &mut Page) -> Written {
-        let all = self.parts.schemas.status(&self.parts.meta, &self.parts.integrations, None);
+        let all = self.parts.kinds.status(broker_admin_api::IntegrationKind::Schema, None);
         let mut family =
             |kind, name: &str, help: &str, value: fn(&IntegrationStatus) -> Option<u64>| {
                 let values = all.iter().filter_map(|s| Some(([s.name.as_str()], value(s)?)));

@@ -11,7 +11,7 @@ type Named<'a> = (&'a str, &'a StreamStatus);
 
 impl Metrics {
     pub(super) fn streams(&self, page: &mut Page) -> Written {
-        let all = self.parts.integrations.stream_status();
+        let all = self.parts.kinds.integrations.stream_status();
         if all.is_empty() {
             return Ok(());
         }

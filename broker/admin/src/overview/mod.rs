@@ -1,8 +1,5 @@
 //! The whole cluster at a glance, and the operator's diagnosis.
 
-mod integrations;
-mod streams;
-
 use std::sync::Mutex;
 use std::time::Instant;
 
@@ -14,6 +11,7 @@ use broker_admin_api::{
     Overview, ReceivedDiagnosis, SilentBroker, path,
 };
 use broker_config::Config;
+use broker_kinds::table::problems;
 use broker_pipeline::BridgeRecord;
 use broker_problems::Facts;
 use broker_process::sync::lock;
@@ -128,26 +126,6 @@ fn facts<'a>(
     let is_losing = reports.iter().any(|it| it.is_losing);
     let diagnosis = reports.iter().flat_map(|it| &it.diagnosis).min_by_key(|it| it.age_seconds);
     Facts { statuses, silent, has_quorum, is_losing, diagnosis, is_alone, now }
-}
-
-fn problems(facts: &Facts<'_>) -> [Vec<broker_admin_api::Problem>; 2] {
-    let all = facts.statuses.iter().flat_map(|of| &of.integrations);
-    let (all, now) = (&broker_admin_api::IntegrationStatus::merge(all), facts.now);
-    [
-        [
-            integrations::broken_schemas(all),
-            integrations::broken_extensions(all),
-            streams::failures(all),
-            integrations::failures(all),
-        ]
-        .concat(),
-        [
-            streams::late_groups(all, now),
-            integrations::dead_letters(all),
-            integrations::failed_messages(all, now),
-        ]
-        .concat(),
-    ]
 }
 
 fn load(Report { status, numbers, has_rates, .. }: &Report) -> BrokerLoad {

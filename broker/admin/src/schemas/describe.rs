@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 
 use broker_admin_api::{
-    IntegrationKind, IntegrationState, IntegrationStatus, SchemaDefinition, SchemaDetail,
-    SchemaSummary, VersionDetail,
+    IntegrationState, IntegrationStatus, SchemaDefinition, SchemaDetail, SchemaSummary,
+    VersionDetail,
 };
 use broker_config::{Behaviour, SchemaSpec, SchemaVersion};
 use broker_records::{Digest, Opaque};
 use broker_schema::{SchemaRecord, format_name, format_of, outcome_of};
 
 use crate::rights::View;
-use broker_kinds::integrations::records_in;
+use broker_kinds::table::records;
 
 /// The brokers' reports, by schema.
 pub(super) struct Reports<'a> {
@@ -34,11 +34,11 @@ impl<'a> Reports<'a> {
             summary.tally.last_failures.truncate(1);
             Some(summary)
         };
-        records(view).filter_map(row).collect()
+        records::<SchemaRecord>(&view.policy).filter_map(row).collect()
     }
 
     pub(super) fn detail(&self, view: &View, name: &str) -> Option<SchemaDetail> {
-        let record = records(view).find(|record| record.name == name)?;
+        let record = records::<SchemaRecord>(&view.policy).find(|record| record.name == name)?;
         let spec = spec_of(record);
         let mut versions: Vec<_> = spec.versions.iter().map(version).collect();
         versions.sort_by_key(|version| version.version);
@@ -75,11 +75,6 @@ impl<'a> Reports<'a> {
             flagged: sum.queue.map_or(0, |queue| queue.messages),
         })
     }
-}
-
-fn records(view: &View) -> impl Iterator<Item = &Opaque> {
-    let schemas = records_in(&view.policy).filter(|(kind, _)| *kind == IntegrationKind::Schema);
-    schemas.map(|(_, record)| record)
 }
 
 /// A record that this broker can't read shows only its name and its problem.

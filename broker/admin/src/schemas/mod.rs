@@ -7,8 +7,8 @@ use axum::extract::State;
 use axum::{Extension, Json};
 use broker_admin_api::AdminRole::{Administrator, Operator, Viewer};
 use broker_admin_api::{
-    DeadLettersTaken, FlaggedList, FlaggedRequest, Gathered, IntegrationStatus, NameRequest,
-    Reason, SchemaDetail, SchemaList, path,
+    DeadLettersTaken, FlaggedList, FlaggedRequest, Gathered, IntegrationKind, IntegrationStatus,
+    NameRequest, Reason, SchemaDetail, SchemaList, path,
 };
 use broker_core::feed::FeedError;
 use broker_process::blocking::spawn_blocking;
@@ -44,11 +44,6 @@ pub(super) fn questions() -> Vec<Served> {
     vec![Served::of::<Statuses>()]
 }
 
-/// This broker's status of one schema, or of all.
-pub(super) fn own(context: &AdminContext, only: Option<&str>) -> Vec<IntegrationStatus> {
-    context.schemas.status(&context.meta, &context.integrations, only)
-}
-
 #[derive(Serialize, Deserialize)]
 struct Statuses {
     only: Option<String>,
@@ -59,8 +54,9 @@ impl Question for Statuses {
     type Part = Vec<IntegrationStatus>;
 
     async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, Refusal> {
-        let context = context.clone();
-        Ok(spawn_blocking(move || own(&context, self.only.as_deref())).await?)
+        let kinds = context.kinds.clone();
+        Ok(spawn_blocking(move || kinds.status(IntegrationKind::Schema, self.only.as_deref()))
+            .await?)
     }
 }
 
@@ -88,7 +84,7 @@ async fn read(
 }
 
 async fn asyncapi(State(context): State<AdminContext>) -> Answer<Value> {
-    let (schemas, cluster) = (context.schemas.current(), context.config.cluster.as_ref());
+    let (schemas, cluster) = (context.kinds.schemas.current(), context.config.cluster.as_ref());
     let title = cluster.map_or(context.links.name(), |cluster| &cluster.name).to_owned();
     let write = move || {
         let usable = schemas.all().iter().filter(|schema| schema.problem().is_none());
@@ -104,7 +100,7 @@ async fn flagged(
 ) -> Answer<FlaggedList> {
     let Json(request) = body?;
     known(&context, &request.name)?;
-    let list = context.integrations.flagged(&request).await.map_err(unavailable)?;
+    let list = context.kinds.integrations.flagged(&request).await.map_err(unavailable)?;
     let detail = format!("read the flagged messages of the schema {}", request.name);
     broker_services::audit::acted(Note::action(actor, detail));
     Ok(Json(list))
@@ -119,7 +115,7 @@ async fn discard(
     known(&context, &request.name)?;
     // The task goes on if the caller hangs up, so the audit has every discard.
     let task = tokio::spawn(async move {
-        let result = context.integrations.discard_flagged(&request).await;
+        let result = context.kinds.integrations.discard_flagged(&request).await;
         let count = match &result {
             Ok(DeadLettersTaken { taken: 0, .. }) => return result,
             Ok(DeadLettersTaken { taken, .. }) => taken.to_string(),

@@ -32,7 +32,7 @@ pub(super) async fn test(
     body: Body<SchemaTestRequest>,
 ) -> Answer<SchemaTestResult> {
     let Json(SchemaTestRequest { name, topics, definition, messages }) = body?;
-    let (samples, schemas) = (samples(messages)?, context.schemas.current());
+    let (samples, schemas) = (samples(messages)?, context.kinds.schemas.current());
     let before = name.map(|name| schemas.get(&name).cloned().ok_or_else(|| missing(&name)));
     let before = before.transpose()?;
     let new = || SchemaSpec { name: NEW_NAME.to_owned(), ..SchemaSpec::default() };
@@ -67,7 +67,7 @@ pub(super) async fn decode(
     body: Body<DecodeRequest>,
 ) -> Answer<Option<Decoded>> {
     let Json(DecodeRequest { topic, payload_base64 }) = body?;
-    let (payload, schemas) = (payload(&payload_base64)?, context.schemas.current());
+    let (payload, schemas) = (payload(&payload_base64)?, context.kinds.schemas.current());
     let read = move || {
         let Ok(read) = schemas.decode(&topic, &payload) else {
             return sparkplug(&topic, &payload);

@@ -53,7 +53,8 @@ pub(super) async fn delete(
 }
 
 fn find(context: &AdminContext, name: &str, group: &str) -> Result<StreamGroupStatus, Refusal> {
-    let found = context.integrations.stream_groups(name).into_iter().find(|it| it.name == group);
+    let found =
+        context.kinds.integrations.stream_groups(name).into_iter().find(|it| it.name == group);
     found.ok_or_else(|| {
         Refusal::new(Reason::NotFound, format!("the stream {name} has no group {:?}", cut(group)))
     })

@@ -26,5 +26,5 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 async fn list(State(context): State<AdminContext>) -> Json<StreamList> {
-    Json(StreamList { streams: context.integrations.stream_status() })
+    Json(StreamList { streams: context.kinds.integrations.stream_status() })
 }

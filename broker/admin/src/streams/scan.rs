@@ -44,7 +44,7 @@ impl Scan {
         filter: Option<String>,
     ) -> Result<Self, Refusal> {
         check_filter(filter.as_deref())?;
-        let (streams, now) = (context.integrations.streams(), context.meta.now());
+        let (streams, now) = (context.kinds.integrations.streams(), context.meta.now());
         let stats = streams.store().stats(name).ok_or_else(|| unknown(name))?;
         Ok(Self { streams, runtime: Handle::current(), name: name.to_owned(), filter, stats, now })
     }

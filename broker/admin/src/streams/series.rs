@@ -39,7 +39,7 @@ pub(super) async fn series(
     let ids = ids.start.max(scan.stats.oldest_id.unwrap_or(ids.end))..ids.end;
     scan.audit(actor, "numbers");
     let sql = format!("SELECT float({}\n) AS number FROM \"#\"", query.value);
-    let schemas = context.schemas.current();
+    let schemas = context.kinds.schemas.current();
     let series = with_rule(sql, move |rule| {
         let rule = rule.map_err(|error| {
             invalid(format!("value: give an expression such as payload.temp: {}", error.message))

@@ -3,34 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_core::feed::{FeedError, FeedMember as _, FeedSpec, Queued};
-use broker_extension::{Event, ExtensionRecord, Hook};
-use broker_records::Opaque;
+use broker_core::feed::{FeedError, FeedMember as _, Queued};
+use broker_extension::{Event, Hook};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
 
-use super::extension::{Extension, Outcome, PREFIX};
+use super::extension::{Extension, Outcome};
 
 const TIMER_SECONDS_DEFAULT: u32 = 60;
-/// The events that wait for one extension. A new one replaces the oldest.
-const EVENTS_MAX: u64 = 100_000;
-const EVENT_BYTES_MAX: u64 = 64 << 20;
 /// The events that are read at a time, and their bytes.
 const BATCH: (usize, usize) = (256, 1 << 20);
 /// The wait for the queue, or for an extension that is unavailable.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
-
-/// The queue of an extension that wants events. The outer `None`: this broker can't read the record.
-pub fn feed_of(record: &Opaque) -> Option<Option<FeedSpec>> {
-    let filters = record.read::<ExtensionRecord>()?.event_topics();
-    Some((!filters.is_empty()).then(|| FeedSpec {
-        name: format!("{PREFIX}{}", record.name),
-        filters,
-        messages_max: EVENTS_MAX,
-        bytes_max: EVENT_BYTES_MAX,
-        ..FeedSpec::default()
-    }))
-}
 
 /// Starts the chores of a version. They end when the set is dropped.
 pub(super) fn start(extension: &Arc<Extension>) -> JoinSet<()> {

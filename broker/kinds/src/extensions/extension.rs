@@ -20,7 +20,7 @@ use super::outlet::Unpublished;
 use super::platform::Platform;
 use super::ruling::message_of;
 use super::web::Web;
-use crate::integrations::loop_guard;
+use crate::queues::loop_guard;
 
 /// The fuel between two turns of other calls, and what a call gets on a worker. That takes a tenth of a
 /// millisecond.

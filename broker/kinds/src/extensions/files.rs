@@ -8,7 +8,6 @@ use std::path::Path;
 use broker_cluster::threads::Clock;
 use broker_config::{EntryError, ExtensionSpec, Mistake, ModuleFile};
 use broker_extension::{ExtensionRecord, MODULE_BYTES_MAX, ModuleFacts, rehearse};
-use broker_records::{InvalidOpaque, Opaque};
 
 /// The largest secret. Kubernetes has the same limit.
 const SECRET_BYTES_MAX: usize = 1 << 20;
@@ -64,21 +63,4 @@ fn read_one(spec: &ExtensionSpec) -> Result<ModuleFile, Mistake> {
     let secrets = secrets(spec).map_err(|why| Mistake::new("secrets", why))?;
     rehearse(&*program, spec, secrets, Clock::start().now().0).map_err(named)?;
     Ok(ModuleFile { bytes: bytes.into(), hooks })
-}
-
-/// The records of the tables whose modules are read. Those with one module share its pieces.
-pub fn records_of(
-    tables: &[(ExtensionSpec, Option<ModuleFile>)],
-) -> Result<Vec<Opaque>, InvalidOpaque> {
-    let mut records = BTreeMap::new();
-    for (spec, module) in tables {
-        let Some(ModuleFile { bytes, hooks }) = module else { continue };
-        let facts = ModuleFacts::of(bytes, hooks.clone());
-        let all = facts
-            .pieces(bytes)?
-            .into_iter()
-            .chain([Opaque::of(&ExtensionRecord::new(spec, facts))?]);
-        records.extend(all.map(|record| (record.key(), record)));
-    }
-    Ok(records.into_values().collect())
 }

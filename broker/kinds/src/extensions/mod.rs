@@ -28,7 +28,6 @@ use broker_wasm::load as compile;
 use tokio::sync::{Mutex, mpsc, oneshot, watch};
 
 pub use chain::Conclusion;
-pub use chores::feed_of;
 pub use extension::Outcome;
 pub use loader::Loaded;
 pub use platform::Site;

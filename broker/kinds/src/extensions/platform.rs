@@ -18,7 +18,7 @@ use tokio::sync::{Mutex, mpsc};
 
 use super::Disconnection;
 use super::outlet::Outlet;
-use crate::integrations::STACK_BYTES;
+use crate::STACK_BYTES;
 
 /// The threads for long calls: one for every two workers, so that those keep most of the cores.
 const THREADS_MAX: usize = 8;
@@ -26,14 +26,21 @@ const THREADS_MAX: usize = 8;
 /// The broker in which extensions run.
 #[derive(Clone)]
 pub struct Site {
+    /// The configuration.
     pub config: Arc<Config>,
+    /// The broker's name.
     pub name: String,
+    /// The number of worker threads.
     pub workers: usize,
     /// The memory of the process in bytes, if it is known.
     pub budget: Option<u64>,
+    /// The broker's clock.
     pub clock: Clock,
+    /// The Raft group.
     pub meta: MetaGroup,
+    /// The integration queues.
     pub feeds: Feeds,
+    /// Open while the broker accepts clients.
     pub gate: Gate,
 }
 

@@ -7,11 +7,11 @@ use broker_extension::Hook;
 
 use super::InForce;
 use super::loader::Entry;
-use crate::integrations::queue_status;
+use crate::queues::queue_status;
 
 impl InForce {
     /// In the order in which they run. With `only`, it is that extension with its log.
-    pub fn status(&self, meta: &MetaGroup, only: Option<&str>) -> Vec<IntegrationStatus> {
+    pub(crate) fn status(&self, meta: &MetaGroup, only: Option<&str>) -> Vec<IntegrationStatus> {
         let loaded = self.current();
         let is_asked = |entry: &&Entry| only.is_none_or(|name| entry.name == name);
         let mut entries: Vec<_> = loaded.entries.iter().filter(is_asked).collect();

@@ -8,7 +8,7 @@ use broker_records::Opaque;
 use broker_sql::{Context, Query};
 
 use super::plan::Key;
-use super::{Integrations, records_in, with_sql_message};
+use super::{Integrations, with_sql_message};
 
 impl Integrations {
     /// The streams of the message's topic. A full one refuses a publisher that `can_be_told`, and no
@@ -45,7 +45,7 @@ impl Integrations {
             Query::parse(&spec.sql).ok()?.reads(message.topic()).then_some(is_kept)
         };
         let policy = self.site.meta.policy().borrow().policy.clone();
-        let explained = records_in(&policy).filter_map(|(kind, record)| {
+        let explained = (self.site.records_in)(&policy).into_iter().filter_map(|(kind, record)| {
             let has_room = wanting.get(&Key::new(kind, &record.name).feed());
             let (outcome, why) = match (has_room.or_else(|| by_stream(record))?, kind) {
                 (false, _) => (Outcome::Dropped, "its queue is full".to_owned()),

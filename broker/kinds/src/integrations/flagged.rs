@@ -3,37 +3,13 @@
 use broker_admin_api::{
     DeadLettersTaken, FlaggedList, FlaggedMessage, FlaggedRequest, IntegrationKind, Payload,
 };
-use broker_config::FailureAction;
-use broker_core::feed::{FeedError, FeedSpec, Queued, WhenFull};
-use broker_core::gate::REVIEW_FEED_PREFIX;
-use broker_records::Opaque;
-use broker_schema::SchemaRecord;
+use broker_core::feed::{FeedError, Queued};
 
 use super::plan::Key;
 use super::{Disposal, Integrations};
 
-/// The newest flagged messages of each schema are kept, within both limits.
-const MESSAGES_MAX: u64 = 10_000;
-const BYTES_MAX: u64 = 16 << 20;
 /// How much of a payload a list shows.
 const PAYLOAD_BYTES_MAX: usize = 16 << 10;
-
-/// The name of the queue of a schema's flagged messages.
-pub fn review_feed(schema: &str) -> String {
-    format!("{REVIEW_FEED_PREFIX}{schema}")
-}
-
-/// The queue of a schema that flags messages.
-pub(super) fn feed_of(record: &Opaque) -> Option<FeedSpec> {
-    let SchemaRecord(spec) = record.read()?;
-    (spec.on_failure.action == FailureAction::Flag).then(|| FeedSpec {
-        name: review_feed(&spec.name),
-        messages_max: MESSAGES_MAX,
-        bytes_max: BYTES_MAX,
-        when_full: WhenFull::DropOldest,
-        ..FeedSpec::default()
-    })
-}
 
 impl Integrations {
     /// Lists the oldest messages that a schema has flagged.

@@ -6,15 +6,14 @@
 use broker_admin_api::DeadLetter;
 use broker_core::codec::UserProperties;
 use broker_core::codec::packet::{Publish, PublishProperties};
-use broker_core::engine::LOOP_GUARD_PROPERTY;
 use broker_core::feed::{Publication, Queued, Stamp};
 use broker_core::router::Message;
-use broker_core::state::UNDELIVERED_TOPIC;
 use broker_core::types::{Millis, QoS};
 use broker_redact::Sensitive;
 use serde::{Deserialize, Serialize};
 
 use super::plan::Key;
+use crate::queues::{loop_guard, seconds};
 
 /// The note in the stamp of an announcement.
 const ANNOUNCEMENT: &str = "dead-letter";
@@ -114,15 +113,6 @@ impl Letters {
     }
 }
 
-/// The user property for a message that follows from an undelivered one. If this one is not delivered
-/// either, the engine makes no further event. Hops can't end that loop, since an event starts at 0.
-pub(crate) fn loop_guard(cause: &Publish<'_>) -> Option<(&'static str, &'static str)> {
-    let mut names = cause.properties.user_properties.iter().map(|(name, _)| name);
-    let is_guarded =
-        cause.topic == UNDELIVERED_TOPIC || names.any(|name| name == LOOP_GUARD_PROPERTY);
-    is_guarded.then_some((LOOP_GUARD_PROPERTY, "1"))
-}
-
 fn is_announcement(stamp: &Stamp) -> bool {
     stamp.note.as_deref() == Some(ANNOUNCEMENT)
 }
@@ -141,7 +131,7 @@ pub(super) fn describe(kept: &Queued) -> DeadLetter {
         id: kept.stamp.id,
         topic: kept.message.topic().to_owned(),
         client_id: kept.stamp.client_id.clone(),
-        published_at: super::seconds(kept.stamp.received_at),
+        published_at: seconds(kept.stamp.received_at),
         action,
         reason,
         payload: String::from_utf8_lossy(&payload[..payload.len().min(PREVIEW_BYTES)]).into_owned(),

@@ -11,10 +11,10 @@ mod health;
 mod inherited;
 mod lazy;
 mod letter;
-mod plan;
+pub(crate) mod plan;
 mod rule;
 mod sink;
-mod streams;
+pub(crate) mod streams;
 mod supervisor;
 mod thread;
 mod warnings;
@@ -22,13 +22,16 @@ mod warnings;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use broker_admin_api::{IntegrationKind, IntegrationStatus, QueueStatus};
-use broker_core::feed::{Accepted, FeedError, FeedSpec, Publication};
-use broker_core::types::{Millis, NodeId};
+use broker_admin_api::{IntegrationKind, IntegrationStatus};
+use broker_core::feed::{Accepted, FeedError, Publication};
+use broker_core::types::NodeId;
+use broker_policy::Policy;
 use broker_process::blocking::spawn_blocking;
+use broker_records::Opaque;
 use futures::future::join_all;
 use tokio::sync::{mpsc, oneshot, watch};
 
+use crate::queues::queue_status;
 use broker_cluster::feeds::Feeds;
 use broker_cluster::meta::MetaGroup;
 use health::Health;
@@ -37,24 +40,24 @@ use supervisor::Supervisor;
 use thread::Thread;
 
 pub use dead_letters::{DeadLetterError, Disposal};
-pub use flagged::review_feed;
-pub(crate) use letter::loop_guard;
-pub use plan::{records_in, records_of};
 pub use rule::with_sql_message;
-pub use thread::STACK_BYTES;
 
 /// The tables of a file whose records are committed. The sender is dropped once they are applied.
 type FileChange = (broker_config::Integrations, oneshot::Sender<()>);
 
 /// The cluster in which integrations run.
-pub struct Site {
-    pub meta: MetaGroup,
-    pub feeds: Feeds,
+pub(crate) struct Site {
+    pub(crate) meta: MetaGroup,
+    pub(crate) feeds: Feeds,
     /// `None` for a stand-alone broker.
-    pub cluster_name: Option<String>,
-    pub data_dir: PathBuf,
-    pub readings: Readings,
-    pub schemas: crate::schemas::InForce,
+    pub(crate) cluster_name: Option<String>,
+    pub(crate) data_dir: PathBuf,
+    pub(crate) readings: Readings,
+    pub(crate) schemas: crate::schemas::InForce,
+    /// Lists the records of all declared kinds.
+    pub(crate) records_in: fn(&Policy) -> Vec<(IntegrationKind, &Opaque)>,
+    /// Derives the queues, streams and threads from those records.
+    pub(crate) plan: fn(&Policy, &broker_config::Integrations) -> plan::Plan,
 }
 
 impl Site {
@@ -74,14 +77,14 @@ struct Entry {
 /// The integrations of this broker. Cheap to clone.
 #[derive(Clone)]
 pub struct Integrations {
-    site: Arc<Site>,
+    pub(crate) site: Arc<Site>,
     entries: watch::Sender<Arc<[Entry]>>,
     changes: mpsc::Sender<FileChange>,
 }
 
 impl Integrations {
     /// Nothing runs until the supervisor does.
-    pub fn new(site: Site) -> (Self, Supervisor) {
+    pub(crate) fn new(site: Site) -> (Self, Supervisor) {
         let (changes, receiver) = mpsc::channel(1);
         let this = Self { site: Arc::new(site), entries: watch::Sender::default(), changes };
         (this.clone(), Supervisor::new(this, receiver))
@@ -104,7 +107,7 @@ impl Integrations {
     }
 
     /// Waits until there is an integration.
-    pub async fn any(&self) {
+    pub(crate) async fn any(&self) {
         let _ = self.entries.subscribe().wait_for(|entries| !entries.is_empty()).await;
     }
 
@@ -117,6 +120,11 @@ impl Integrations {
 
     /// The status of each rule, sink and bridge, ordered by kind and name.
     pub fn status(&self) -> Vec<IntegrationStatus> {
+        use IntegrationKind::{Bridge, Rule, Sink};
+        [Rule, Sink, Bridge].into_iter().flat_map(|kind| self.status_of(kind)).collect()
+    }
+
+    pub(crate) fn status_of(&self, kind: IntegrationKind) -> Vec<IntegrationStatus> {
         let (entries, declared) = (Arc::clone(&self.entries.borrow()), self.site.feeds.specs());
         let status = |Entry { version, health, .. }: &Entry| IntegrationStatus {
             version: version.clone(),
@@ -126,38 +134,6 @@ impl Integrations {
             dead_letters: queue_status(&self.site.feeds, &declared, &health.key.dead_feed()),
             ..health.status()
         };
-        entries
-            .iter()
-            .filter(|it| it.health.key.kind != IntegrationKind::Stream)
-            .map(status)
-            .collect()
+        entries.iter().filter(|it| it.health.key.kind == kind).map(status).collect()
     }
-
-    /// Tells how full each feed is that is declared now.
-    pub fn queues(&self) -> impl Fn(&str) -> Option<QueueStatus> {
-        let declared = self.site.feeds.specs();
-        move |feed| queue_status(&self.site.feeds, &declared, feed)
-    }
-}
-
-/// How full a feed is; `None` unless it is among the `declared` ones.
-pub(crate) fn queue_status(
-    feeds: &Feeds,
-    declared: &[FeedSpec],
-    feed: &str,
-) -> Option<QueueStatus> {
-    let spec = &declared[declared.binary_search_by_key(&feed, |spec| &spec.name).ok()?];
-    let lag = feeds.lag(feed)?;
-    Some(QueueStatus {
-        messages: lag.messages,
-        bytes: lag.bytes,
-        messages_max: spec.messages_max,
-        bytes_max: spec.bytes_max,
-        oldest_at: lag.oldest.map(seconds),
-        dropped: lag.dropped,
-    })
-}
-
-const fn seconds(time: Millis) -> i64 {
-    (time.0 / 1_000).cast_signed()
 }

@@ -9,8 +9,8 @@ use broker_config::{StreamGroup, StreamWhenFull};
 use broker_core::feed::{FeedError, FeedPlace};
 use broker_core::state::streams::{GroupSpec, GroupStart, StreamSpec, StreamStore};
 
+use super::Integrations;
 use super::plan::Plan;
-use super::{Entry, Integrations};
 
 impl Integrations {
     /// A handle to the streams.
@@ -38,18 +38,13 @@ impl Integrations {
 
     /// The status of each stream, ordered by name.
     pub fn stream_status(&self) -> Vec<IntegrationStatus> {
-        let (entries, streams) = (self.entries.borrow().clone(), self.streams());
+        let (mut all, streams) = (self.status_of(IntegrationKind::Stream), self.streams());
         let declared = streams.store().specs();
-        let status = |Entry { version, health, .. }: &Entry| {
-            let spec = declared.iter().find(|spec| spec.name == health.key.name);
-            let stream = spec.and_then(|spec| self.contents(streams.store(), spec));
-            IntegrationStatus { version: version.clone(), stream, ..health.status() }
-        };
-        entries
-            .iter()
-            .filter(|it| it.health.key.kind == IntegrationKind::Stream)
-            .map(status)
-            .collect()
+        for status in &mut all {
+            let spec = declared.iter().find(|spec| spec.name == status.name);
+            status.stream = spec.and_then(|spec| self.contents(streams.store(), spec));
+        }
+        all
     }
 
     fn contents(&self, store: &StreamStore, spec: &StreamSpec) -> Option<StreamStatus> {
@@ -98,7 +93,7 @@ impl Integrations {
 }
 
 /// A stream's definition as the log holds it.
-pub(super) fn spec_of(spec: broker_config::StreamSpec) -> StreamSpec {
+pub(crate) fn spec_of(spec: broker_config::StreamSpec) -> StreamSpec {
     let group = |group: StreamGroup| GroupSpec {
         start: match group.start() {
             Start::First => GroupStart::First,

@@ -15,12 +15,12 @@ use tokio::time::{MissedTickBehavior, interval};
 use super::bridge::BridgeWork;
 use super::health::Health;
 use super::lazy::{Connected, Deferred};
-use super::plan::{Definition, Key, Plan, Planned, records_in};
+use super::plan::{Definition, Key, Plan, Planned};
 use super::rule::RuleWork;
 use super::sink::{SinkHandle, SinkWork};
 use super::thread::Thread;
 use super::warnings::Warnings;
-use super::{Entry, FileChange, Integrations};
+use super::{Entry, FileChange, Integrations, Site};
 use broker_cluster::threads::Gate;
 
 /// How often a failed declaration or a thread that did not start is tried again.
@@ -37,7 +37,7 @@ struct Unit {
 }
 
 /// Follows the records.
-pub struct Supervisor {
+pub(crate) struct Supervisor {
     shared: Integrations,
     changes: mpsc::Receiver<FileChange>,
     /// The records of the plan, and the serial of the latest policy with the same ones.
@@ -70,7 +70,7 @@ impl Supervisor {
 
     /// Runs until it is dropped. A member of a cluster begins when its `gate` opens, because its
     /// records may be old until then. A stand-alone broker has none, and follows its file.
-    pub async fn run(mut self, mut gate: Option<Gate>) {
+    pub(crate) async fn run(mut self, mut gate: Option<Gate>) {
         if let Some(gate) = &mut gate {
             gate.wait_for(true).await;
         }
@@ -94,7 +94,8 @@ impl Supervisor {
             let policy = Arc::clone(&policies.borrow_and_update().policy);
             // The sender waits until `_done` is dropped.
             let (file, _done) = change.unzip();
-            if file.is_some() || !records_in(&policy).map(|(_, record)| record).eq(&self.records) {
+            let records = (self.shared.site.records_in)(&policy);
+            if file.is_some() || !records.iter().map(|it| it.1).eq(&self.records) {
                 self.replan(policy, file.unwrap_or_default()).await;
             } else {
                 self.serial = policy.serial();
@@ -105,7 +106,8 @@ impl Supervisor {
 
     /// Makes a new plan, and stops the threads that don't fit it.
     async fn replan(&mut self, policy: Arc<Policy>, file: broker_config::Integrations) {
-        let records: Vec<_> = records_in(&policy).map(|(_, record)| record.clone()).collect();
+        let Site { records_in, plan, .. } = *self.shared.site;
+        let records: Vec<_> = records_in(&policy).iter().map(|it| it.1.clone()).collect();
         let serial = policy.serial();
         if records.is_empty() && self.records.is_empty() {
             self.serial = serial;
@@ -113,7 +115,7 @@ impl Supervisor {
         }
         let file = self.deferred.hold_back(file, |name| connected(&self.units, name));
         // Parsing many rules would hold up the acceptors, which share this thread.
-        let plan = spawn_blocking(move || Plan::of(&policy, &file));
+        let plan = spawn_blocking(move || plan(&policy, &file));
         self.plan = match plan.await {
             Ok(plan) => plan,
             Err(error) => return tracing::error!(%error, "the old integrations stay in force"),

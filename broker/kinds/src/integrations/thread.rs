@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::Site;
 use super::health::Health;
+use crate::STACK_BYTES;
 use broker_cluster::feeds::Member;
 use broker_process::vital::panic_message;
 
@@ -25,8 +26,6 @@ const END_TIMEOUT: Duration = Duration::from_millis(4_500);
 /// The pauses between two attempts.
 pub(super) const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), PAUSE_MAX);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
-/// The evaluation of SQL recurses. Only touched pages cost memory.
-pub const STACK_BYTES: usize = 8 << 20;
 
 /// The work of a thread.
 pub(super) trait Work: Send + 'static {

@@ -18,7 +18,7 @@ use broker_gate::Site;
 use broker_schema::Schemas;
 use tokio::sync::watch;
 
-use crate::integrations::STACK_BYTES;
+use crate::STACK_BYTES;
 use broker_process::blocking::aside;
 pub use compiled::Compiled;
 
@@ -115,4 +115,9 @@ impl InForce {
             }
         }
     }
+}
+
+/// The name of the queue of a schema's flagged messages.
+pub(crate) fn review_feed(schema: &str) -> String {
+    format!("{}{schema}", broker_core::gate::REVIEW_FEED_PREFIX)
 }

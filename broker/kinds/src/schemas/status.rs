@@ -1,21 +1,22 @@
 //! What this broker tells of its schemas.
 
 use broker_admin_api::{IntegrationKind, IntegrationState, IntegrationStatus, QueueStatus};
+use broker_cluster::feeds::Feeds;
 use broker_cluster::meta::MetaGroup;
 use broker_config::FailureAction;
 use broker_core::cluster_state::Feature;
 
-use super::InForce;
 use super::compiled::Entry;
-use crate::integrations::{Integrations, review_feed};
+use super::{InForce, review_feed};
+use crate::queues::queue_status;
 
 impl InForce {
     /// Ordered by name. With `only`, it is that schema with all its last failures. Otherwise each
     /// has only the newest one, so that the report stays small.
-    pub fn status(
+    pub(crate) fn status(
         &self,
         meta: &MetaGroup,
-        integrations: &Integrations,
+        feeds: &Feeds,
         only: Option<&str>,
     ) -> Vec<IntegrationStatus> {
         let compiled = self.0.borrow().clone();
@@ -25,7 +26,8 @@ impl InForce {
         // Below that level the replicated state publishes its wills and delayed messages unchecked.
         let has_verdicts = meta.state().has_feature(Feature::Verdicts);
         let enforced = meta.enforced_serial().filter(|_| has_verdicts);
-        let queue_of = integrations.queues();
+        let declared = feeds.specs();
+        let queue_of = |feed: &str| queue_status(feeds, &declared, feed);
         let status = |entry: &Entry| {
             let name = entry.schema.name();
             let (mut tally, queue) =

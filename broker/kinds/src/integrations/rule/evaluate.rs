@@ -16,8 +16,9 @@ use broker_sql::{Context, Properties, Reading, Row};
 
 use super::batch::{Batch, Origin, Outputs};
 use super::replay::Replay;
-use crate::integrations::letter::{Letters, loop_guard};
+use crate::integrations::letter::Letters;
 use crate::integrations::plan::Key;
+use crate::queues::loop_guard;
 
 /// A message that has passed this many rules and bridges is not published again.
 const HOPS_MAX: u8 = 8;

@@ -40,7 +40,7 @@ use fill::Filler;
 use trail::{DEATHS_MAX, Trail};
 
 pub use evaluate::with_sql_message;
-pub use readings::Readings;
+pub(crate) use readings::Readings;
 
 /// The batches that an unordered rule has under way.
 const BATCHES_MAX: usize = 4;

@@ -11,7 +11,7 @@ use tokio::sync::Semaphore;
 const KEPT_BYTES_MAX: usize = MESSAGE_BYTES_MAX / 2;
 
 /// What the rules of a broker share.
-pub struct Readings {
+pub(crate) struct Readings {
     /// The messages that one rule has begun and another has not.
     kept: Mutex<Kept>,
     /// One permit, for the rule that writes large dead letters.

@@ -1,15 +1,27 @@
-//! The problems of streams and their groups. Pure.
+//! Streams as a declared kind.
 
-use broker_admin_api::ProblemSeverity::{Critical, Warning};
-use broker_admin_api::{
-    IntegrationKind, IntegrationStatus, Problem, ProblemSubject, StreamGroupStatus, StreamStatus,
-};
+use broker_admin_api::{StreamGroupStatus, StreamStatus};
 
-use broker_problems::{cause, problem};
+use super::*;
+use crate::integrations::streams::spec_of;
 
-/// Streams that take no messages.
-pub(super) fn failures(all: &[IntegrationStatus]) -> Vec<Problem> {
-    let one = |status: &IntegrationStatus| {
+impl DeclaredKind for StreamRecord {
+    const ID: (IntegrationKind, Subject) = (IntegrationKind::Stream, Subject::Stream);
+
+    fn records(file: &File) -> Records {
+        file.streams.iter().map(|spec| Opaque::of(&Self(spec.clone()))).collect()
+    }
+
+    fn apply(plan: &mut Plan, key: Key, record: &Opaque, _: &File) {
+        let spec = record.read().map(|Self(spec)| Arc::new(spec_of(spec)));
+        plan.add(key, record, spec.map(Definition::Stream));
+    }
+
+    fn status(kinds: &Kinds, _: Option<&str>) -> Vec<Status> {
+        kinds.integrations.stream_status()
+    }
+
+    fn failure(status: &Status) -> Option<Problem> {
         let (what, detail, next_step) = match (&status.problem, &status.stream) {
             (Some(why), _) => {
                 ("is not in force", cause(why), "Remove the cause, or undo the edit.")
@@ -21,15 +33,11 @@ pub(super) fn failures(all: &[IntegrationStatus]) -> Vec<Problem> {
             ),
             _ => return None,
         };
-        let texts = [&format!("Stream {} {what}", status.name), &detail, next_step];
-        Some(problem(Critical, ProblemSubject::Stream, Some(&status.name), texts))
-    };
-    all.iter().filter(|status| status.kind == IntegrationKind::Stream).filter_map(one).collect()
-}
+        Some(Self::problem(Critical, status, [what, &detail, next_step]))
+    }
 
-/// One problem for each stream whose retention is about to overtake a group. `now` is in Unix seconds.
-pub(super) fn late_groups(all: &[IntegrationStatus], now: i64) -> Vec<Problem> {
-    let one = |status: &IntegrationStatus| {
+    /// Warns when retention is about to overtake a consumer group.
+    fn warning(status: &Status, now: i64) -> Option<Problem> {
         let stream = status.stream.as_ref()?;
         let late = stream.groups.iter().filter(|group| is_late(stream, group, now));
         let StreamGroupStatus { name, members, lag, missed, .. } = late.max_by_key(|it| it.lag)?;
@@ -41,9 +49,8 @@ pub(super) fn late_groups(all: &[IntegrationStatus], now: i64) -> Vec<Problem> {
             ),
             "Add members, or raise the retention. Delete the group if nobody needs it.",
         ];
-        Some(problem(Warning, ProblemSubject::Stream, Some(&status.name), texts))
-    };
-    all.iter().filter_map(one).collect()
+        Some(problem(Warning, Subject::Stream, Some(&status.name), texts))
+    }
 }
 
 /// Whether the group's backlog takes 80 % of a limit at which messages are removed.

@@ -1,0 +1,40 @@
+//! Helpers for all kinds that consume a queue.
+
+use broker_admin_api::QueueStatus;
+use broker_cluster::feeds::Feeds;
+use broker_core::codec::packet::Publish;
+use broker_core::engine::LOOP_GUARD_PROPERTY;
+use broker_core::feed::FeedSpec;
+use broker_core::state::UNDELIVERED_TOPIC;
+use broker_core::types::Millis;
+
+/// The user property for a message that follows from an undelivered one. If this one is not delivered
+/// either, the engine makes no further event. Hops can't end that loop, since an event starts at 0.
+pub(crate) fn loop_guard(cause: &Publish<'_>) -> Option<(&'static str, &'static str)> {
+    let mut names = cause.properties.user_properties.iter().map(|(name, _)| name);
+    let is_guarded =
+        cause.topic == UNDELIVERED_TOPIC || names.any(|name| name == LOOP_GUARD_PROPERTY);
+    is_guarded.then_some((LOOP_GUARD_PROPERTY, "1"))
+}
+
+/// How full a feed is; `None` unless it is among the `declared` ones.
+pub(crate) fn queue_status(
+    feeds: &Feeds,
+    declared: &[FeedSpec],
+    feed: &str,
+) -> Option<QueueStatus> {
+    let spec = &declared[declared.binary_search_by_key(&feed, |spec| &spec.name).ok()?];
+    let lag = feeds.lag(feed)?;
+    Some(QueueStatus {
+        messages: lag.messages,
+        bytes: lag.bytes,
+        messages_max: spec.messages_max,
+        bytes_max: spec.bytes_max,
+        oldest_at: lag.oldest.map(seconds),
+        dropped: lag.dropped,
+    })
+}
+
+pub(crate) const fn seconds(time: Millis) -> i64 {
+    (time.0 / 1_000).cast_signed()
+}

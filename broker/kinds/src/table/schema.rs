@@ -1,0 +1,53 @@
+//! Schemas as a declared kind.
+
+use broker_config::FailureAction;
+
+use super::*;
+
+/// The newest flagged messages of each schema are kept, within both limits.
+const MESSAGES_MAX: u64 = 10_000;
+const BYTES_MAX: u64 = 16 << 20;
+/// A schema's failure is a problem for so long.
+const FAILURE_FRESH_SECONDS: i64 = 300;
+
+impl DeclaredKind for SchemaRecord {
+    const ID: (IntegrationKind, Subject) = (IntegrationKind::Schema, Subject::Schema);
+
+    fn records(file: &File) -> Records {
+        file.schemas.iter().map(|spec| Opaque::of(&Self(spec.clone()))).collect()
+    }
+
+    fn apply(plan: &mut Plan, key: Key, record: &Opaque, _: &File) {
+        let (name, messages_max, bytes_max) = (key.dead_feed(), MESSAGES_MAX, BYTES_MAX);
+        let feed = FeedSpec { name, messages_max, bytes_max, ..FeedSpec::default() };
+        match record.read().map(|Self(spec)| spec.on_failure.action) {
+            Some(FailureAction::Flag) => plan.feeds.push(feed),
+            _ => plan.kept.extend([feed.name]),
+        }
+    }
+
+    fn status(kinds: &Kinds, only: Option<&str>) -> Vec<Status> {
+        kinds.schemas.status(&kinds.integrations.site.meta, &kinds.integrations.site.feeds, only)
+    }
+
+    fn failure(status: &Status) -> Option<Problem> {
+        let next_step = "Correct its definition, or upgrade the brokers.";
+        let texts = ["can't be compiled", &cause(status.problem.as_ref()?), next_step];
+        Some(Self::problem(Critical, status, texts))
+    }
+
+    fn warning(status: &Status, now: i64) -> Option<Problem> {
+        let tally = status.schema.as_ref().filter(|_| status.problem.is_none())?;
+        let newest = tally.last_failures.first();
+        let last = newest.filter(|last| now - last.at_ms / 1_000 <= FAILURE_FRESH_SECONDS)?;
+        let detail = format!(
+            "Failures since the brokers started: {}. The last came from the client {:?}. {}",
+            tally.failed,
+            last.client_id,
+            cause(&last.reason),
+        );
+        let next_step =
+            "Read its last failures. Then correct the devices, or add a version that fits them.";
+        Some(Self::problem(Warning, status, ["has failures", &detail, next_step]))
+    }
+}
