@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use axum::extract::State;
-use axum::{Extension, Json};
+use axum::Json;
 use broker_admin_api::AdminRole::Viewer;
 use broker_admin_api::{
     AccessAction, AccessDecision, AccessRequest, EffectiveRequest, EffectiveRights,
@@ -13,13 +12,12 @@ use broker_core::topic::{LEVELS_MAX, TopicFilter, TopicName};
 use broker_logins::{Identity, Question, User};
 use broker_policy::outside::{OutsideUser, mounted};
 use broker_policy::{Action, Because, Explanation, Policy, RecordKey};
-use broker_records::Actor;
 
 use super::AdminContext;
 use super::messages::listener;
 use super::refusal::Refusal;
 use super::rights::with_view;
-use super::route::{Answer, Body, Route, post};
+use super::route::{Answer, Call, Route, post};
 use super::workers::{any_worker, inspect};
 use broker_services::login::Logins;
 
@@ -31,11 +29,9 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 async fn explain(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<AccessRequest>,
+    Call(context, actor, body): Call<AccessRequest>,
 ) -> Answer<AccessDecision<Explanation>> {
-    let Json(AccessRequest { username, client_id, action, topic, assume }) = body?;
+    let AccessRequest { username, client_id, action, topic, assume } = body;
     let as_name = || TopicName::parse(&topic, LEVELS_MAX).err();
     let as_filter = || TopicFilter::parse(&topic, LEVELS_MAX).err();
     let (action, problem) = match action {
@@ -88,11 +84,8 @@ pub(super) fn on_listener(
     mounted(name.as_deref()?, mount_point).map(|it| it.to_string()).or(name)
 }
 
-async fn effective(
-    State(context): State<AdminContext>,
-    body: Body<EffectiveRequest>,
-) -> Answer<EffectiveRights> {
-    let Json(EffectiveRequest { username, client_id }) = body?;
+async fn effective(Call(context, _, body): Call<EffectiveRequest>) -> Answer<EffectiveRights> {
+    let EffectiveRequest { username, client_id } = body;
     let Login { username, refusal, identity } =
         login(&context, &context.records.current(), username, &client_id, None).await?;
     let rights = with_view(&context, move |view| Ok(view.effective(username.as_deref()))).await?;

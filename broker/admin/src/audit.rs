@@ -1,8 +1,8 @@
 //! Reads the audit trail, from this broker's copy: it is needed most when there is no quorum.
 
 use axum::Json;
+use axum::extract::Query;
 use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
 use broker_admin_api::AdminRole::Operator;
 use broker_admin_api::{AuditPage, AuditQuery, Reason, path};
 use broker_core::cluster_state::Feature;
@@ -20,7 +20,7 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 async fn list(
-    State(context): State<AdminContext>,
+    context: AdminContext,
     query: Result<Query<AuditQuery>, QueryRejection>,
 ) -> Answer<AuditPage> {
     let Query(query) =

@@ -1,10 +1,10 @@
 //! `GET /v1/backup` and `POST /v1/cluster/restore`: state as it is written, and as it comes.
 
 use std::io;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use axum::body::{Body, Bytes};
-use axum::extract::{Query, Request, State};
+use axum::extract::{Query, Request};
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
@@ -48,7 +48,7 @@ pub(super) fn routes() -> Vec<Route> {
 
 /// Sends the state as of the last entry that this broker has applied, while it is written.
 async fn backup(
-    State(context): State<AdminContext>,
+    context: AdminContext,
     Extension(actor): Extension<Actor>,
 ) -> Result<Response, Refusal> {
     let turn = take_turn(&context)?;
@@ -65,7 +65,7 @@ async fn backup(
         cluster_id: context.identity.cluster_id.clone(),
         written_by: context.links.name().to_owned(),
         broker_version: context.version.to_owned(),
-        created_at: now(),
+        created_at: jiff::Timestamp::now().as_second(),
         log_index: copy.log_index,
         log_term: copy.log_term,
         contains_secrets: true,
@@ -167,7 +167,7 @@ struct RestoreOptions {
 
 /// Founds the cluster on this empty broker, from a backup. Refused, it has changed nothing.
 async fn restore(
-    State(context): State<AdminContext>,
+    context: AdminContext,
     options: Result<Query<RestoreOptions>, axum::extract::rejection::QueryRejection>,
     request: Request,
 ) -> Answer<Restored> {
@@ -278,11 +278,6 @@ impl From<BackupError> for Refusal {
         };
         Self::new(reason, error.to_string())
     }
-}
-
-fn now() -> i64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(now.as_secs()).unwrap_or(i64::MAX)
 }
 
 #[cfg(test)]

@@ -2,19 +2,18 @@
 
 use std::cmp::Reverse;
 
-use axum::extract::State;
-use axum::{Extension, Json};
+use axum::Json;
 use broker_admin_api::AdminRole::{Operator, Viewer};
 use broker_admin_api::{BanChanged, BanList, BanRequest, BanSummary, Reason, UnbanRequest, path};
 use broker_core::bans::Ban;
 use broker_core::cluster_state::Feature;
 use broker_policy::{Edit, Policy, Record, RecordKey};
-use broker_records::{Actor, Kind as _, Owner};
+use broker_records::{Kind as _, Owner};
 
 use super::AdminContext;
 use super::console::{self, RECORDS_MAX, invalid};
 use super::refusal::Refusal;
-use super::route::{Answer, Body, Route, get, post};
+use super::route::{Answer, Call, Route, get, post};
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
@@ -24,7 +23,7 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-async fn list(State(context): State<AdminContext>) -> Json<BanList> {
+async fn list(context: AdminContext) -> Json<BanList> {
     let (policy, now) = (context.records.current(), jiff::Timestamp::now().as_second());
     let shown = |ban: Ban| BanSummary {
         kind: ban.kind,
@@ -39,12 +38,8 @@ async fn list(State(context): State<AdminContext>) -> Json<BanList> {
     Json(BanList { bans })
 }
 
-async fn ban(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<BanRequest>,
-) -> Answer<BanChanged> {
-    let Json(BanRequest { kind, value, until, reason }) = body?;
+async fn ban(Call(context, actor, body): Call<BanRequest>) -> Answer<BanChanged> {
+    let BanRequest { kind, value, until, reason } = body;
     let now = jiff::Timestamp::now().as_second();
     let ban = Ban::new(kind, &value, until, reason, now).map_err(invalid)?;
     let level = *context.meta.feature_level().borrow();
@@ -72,12 +67,8 @@ fn plan(policy: &Policy, new: &Ban, now: i64) -> Result<Edit, Refusal> {
     Ok(removals.fold(Edit::new(Owner::Console).put(record), Edit::remove))
 }
 
-async fn remove(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<UnbanRequest>,
-) -> Answer<BanChanged> {
-    let Json(UnbanRequest { kind, value }) = body?;
+async fn remove(Call(context, actor, body): Call<UnbanRequest>) -> Answer<BanChanged> {
+    let UnbanRequest { kind, value } = body;
     let name = Ban::name_of(kind, &value).map_err(invalid)?;
     let changed = console::remove::<Ban>(&context, &actor, &name).await?;
     Ok(Json(BanChanged { enforced: changed.enforced }))

@@ -1,18 +1,17 @@
 //! Bindings of certificates to roles: a kind of record, and its routes.
 
-use axum::extract::State;
-use axum::{Extension, Json};
+use axum::Json;
 use broker_admin_api::AdminRole::Administrator;
 use broker_admin_api::{
     AdminRole, COMMON_NAME_BYTES_MAX, CertificateBinding, NameRequest, OPERATOR_COMMON_NAME,
     Reason, RoleChanged, is_common_name, path,
 };
-use broker_records::{Actor, Kind};
+use broker_records::Kind;
 use serde::{Deserialize, Serialize};
 
 use super::caller::TOKEN_PREFIX;
 use super::refusal::Refusal;
-use super::route::{Answer, Body, Route, get, post};
+use super::route::{Answer, Call, Route, get, post};
 use super::{AdminContext, console};
 
 /// A [`CertificateBinding`] as brokers keep it. Unlike a request, it may have a newer broker's fields.
@@ -55,17 +54,13 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-async fn list(State(context): State<AdminContext>) -> Json<Vec<CertificateBinding>> {
+async fn list(context: AdminContext) -> Json<Vec<CertificateBinding>> {
     let shown = |Binding { name, role }| CertificateBinding { name, role };
     Json(context.records.current().all().map(shown).collect())
 }
 
-async fn set(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<CertificateBinding>,
-) -> Answer<RoleChanged> {
-    let Json(CertificateBinding { name, role }) = body?;
+async fn set(Call(context, actor, body): Call<CertificateBinding>) -> Answer<RoleChanged> {
+    let CertificateBinding { name, role } = body;
     if name == actor.name && role != Some(AdminRole::Administrator) {
         let message = format!("name: you are {name}, and could not undo this binding");
         return Err(Refusal::new(Reason::InvalidField, message));
@@ -73,10 +68,6 @@ async fn set(
     console::put(&context, &actor, &Binding { name, role }, |_| Ok(())).await.map(Json)
 }
 
-async fn remove(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<NameRequest>,
-) -> Answer<RoleChanged> {
-    console::remove::<Binding>(&context, &actor, &body?.name).await.map(Json)
+async fn remove(Call(context, actor, body): Call<NameRequest>) -> Answer<RoleChanged> {
+    console::remove::<Binding>(&context, &actor, &body.name).await.map(Json)
 }

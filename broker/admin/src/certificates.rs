@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use axum::extract::State;
-use axum::{Extension, Json};
+use axum::Json;
 use broker_admin_api::AdminRole::Viewer;
 use broker_admin_api::{
     CertificateList, CertificateQuery, CertificateRole, CertificateRow, Gathered, path,
@@ -16,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::peers::{Question, Served, everywhere};
 use super::refusal::Refusal;
-use super::route::{Answer, Body, Route, post};
+use super::route::{Answer, Call, Route, post};
 use super::workers::inspect;
 use super::{AdminContext, paging};
 use broker_cluster::threads::{ShownCertificate, WorkerHandle};
@@ -37,11 +36,8 @@ pub(super) fn questions() -> Vec<Served> {
 }
 
 async fn list(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<CertificateQuery>,
+    Call(context, actor, query): Call<CertificateQuery>,
 ) -> Answer<Gathered<CertificateList>> {
-    let Json(query) = body?;
     let limit = paging::limit(query.limit)?;
     let parts = everywhere(&context, &actor, Certificates(query)).await?;
     Ok(Json(parts.joined(|given| {

@@ -3,8 +3,7 @@
 use std::num::NonZero;
 use std::thread::available_parallelism;
 
-use axum::extract::State;
-use axum::{Extension, Json};
+use axum::Json;
 use broker_admin_api::AdminRole::{Operator, Viewer};
 use broker_admin_api::{
     ClientDetail, ClientList, ClientPage, ClientQuery, ClientRequest, DisconnectRequest,
@@ -21,7 +20,7 @@ use tokio::try_join;
 
 use super::peers::{Question, Served, everywhere};
 use super::refusal::Refusal;
-use super::route::{Answer, Body, Route, post};
+use super::route::{Answer, Call, Route, post};
 use super::workers::{on_each, scan};
 use super::{AdminContext, paging};
 use broker_cluster::threads::{Clock, WorkerHandle};
@@ -105,28 +104,19 @@ fn merged(query: &ClientQuery, lists: impl IntoIterator<Item = ClientList>) -> C
     page.finish()
 }
 
-fn checked(body: Body<ClientQuery>) -> Result<ClientQuery, Refusal> {
-    let Json(query) = body?;
+fn checked(query: ClientQuery) -> Result<ClientQuery, Refusal> {
     paging::at_most(query.limit, ClientQuery::LIMIT_MAX)?;
     Ok(query)
 }
 
-async fn list(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<ClientQuery>,
-) -> Answer<ClientList> {
+async fn list(Call(context, actor, body): Call<ClientQuery>) -> Answer<ClientList> {
     let query = checked(body)?;
     let here = List(query.clone()).answer(&context, &actor);
     let (here, offline) = try_join!(here, list_offline(&context, &query))?;
     Ok(Json(merged(&query, [here, offline])))
 }
 
-async fn list_all(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<ClientQuery>,
-) -> Answer<Gathered<ClientList>> {
+async fn list_all(Call(context, actor, body): Call<ClientQuery>) -> Answer<Gathered<ClientList>> {
     let query = checked(body)?;
     let parts = everywhere(&context, &actor, List(query.clone()));
     let (parts, offline) = try_join!(parts, list_offline(&context, &query))?;
@@ -170,12 +160,8 @@ async fn stored(
     Ok(spawn_blocking(move || store.client(&client_id, &policy)).await?)
 }
 
-async fn describe(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<ClientRequest>,
-) -> Answer<Option<ClientDetail>> {
-    let Json(ClientRequest { client_id }) = body?;
+async fn describe(Call(context, actor, body): Call<ClientRequest>) -> Answer<Option<ClientDetail>> {
+    let ClientRequest { client_id } = body;
     Ok(Json(match Describe(client_id.clone()).answer(&context, &actor).await? {
         None => stored(&context, client_id).await?,
         here => here,
@@ -183,11 +169,9 @@ async fn describe(
 }
 
 async fn describe_any(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<ClientRequest>,
+    Call(context, actor, body): Call<ClientRequest>,
 ) -> Answer<Gathered<FoundClient>> {
-    let Json(ClientRequest { client_id }) = body?;
+    let ClientRequest { client_id } = body;
     let parts = everywhere(&context, &actor, Describe(client_id.clone())).await?;
     let mut found =
         parts.joined(|given| FoundClient { client: connected_first(given.into_values()) });
@@ -223,20 +207,14 @@ impl Question for Disconnect {
 }
 
 async fn disconnect(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<DisconnectRequest>,
+    Call(context, actor, request): Call<DisconnectRequest>,
 ) -> Answer<Disconnected> {
-    let Json(request) = body?;
     Ok(Json(Disconnected { disconnected: Disconnect(request).answer(&context, &actor).await? }))
 }
 
 async fn disconnect_any(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<DisconnectRequest>,
+    Call(context, actor, request): Call<DisconnectRequest>,
 ) -> Answer<Gathered<Disconnected>> {
-    let Json(request) = body?;
     let parts = everywhere(&context, &actor, Disconnect(request)).await?;
     Ok(Json(parts.joined(|given| Disconnected { disconnected: given.values().any(|had| *had) })))
 }
@@ -266,11 +244,9 @@ impl Question for Delete {
 }
 
 async fn delete(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<ClientRequest>,
+    Call(context, actor, body): Call<ClientRequest>,
 ) -> Answer<Gathered<SessionDeleted>> {
-    let Json(ClientRequest { client_id }) = body?;
+    let ClientRequest { client_id } = body;
     // The task goes on if the caller hangs up, so no deletion lacks its audit entry.
     let task = tokio::spawn(async move {
         let parts = everywhere(&context, &actor, Delete(client_id.clone())).await?;

@@ -1,7 +1,6 @@
 //! `GET /v1/cluster` and `GET /v1/shards`: for people and their tools.
 
 use axum::Json;
-use axum::extract::State;
 use broker_admin_api::AdminRole::Viewer;
 use broker_admin_api::{ClusterView, MemberView, NodeId, Role, ShardView, ShardsView, path};
 use broker_process::blocking::spawn_blocking;
@@ -20,7 +19,7 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-async fn cluster(State(context): State<AdminContext>) -> Json<ClusterView> {
+async fn cluster(context: AdminContext) -> Json<ClusterView> {
     let level = *context.meta.feature_level().borrow();
     let meta = context.meta.status();
     let voters = meta.members.iter().filter(|member| member.is_voter).count() as u64;
@@ -60,7 +59,7 @@ fn member(context: &AdminContext, meta: &MetaStatus, member: &MetaMember) -> Mem
     }
 }
 
-async fn shards(State(context): State<AdminContext>) -> Answer<ShardsView> {
+async fn shards(context: AdminContext) -> Answer<ShardsView> {
     let meta = context.meta.status();
     let leader = meta.leader.map(|leader| NodeId(leader.0));
     let state = context.meta.state();

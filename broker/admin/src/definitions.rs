@@ -1,7 +1,6 @@
 //! What a rule, a sink or a bridge does. Only chosen fields leave, so no later secret slips out.
 
 use axum::Json;
-use axum::extract::State;
 use broker_admin_api::AdminRole::Viewer;
 use broker_admin_api::{
     DefinedAction, IntegrationDefinition, IntegrationKind, IntegrationName, Reason, path,
@@ -10,21 +9,17 @@ use broker_config::{ActionSpec, BridgeTopic, Direction, SinkSpec, SinkTarget};
 use broker_pipeline::{BridgeRecord, RuleRecord, SinkRecord};
 use broker_records::RecordKey;
 
-use super::AdminContext;
 use super::refusal::Refusal;
 use super::rights::{View, with_view};
-use super::route::{Answer, Body, Route, post};
+use super::route::{Answer, Call, Route, post};
 use super::rule_trial::{self, with_rule};
 
 pub(super) fn routes() -> Vec<Route> {
     vec![post(Viewer, path::INTEGRATIONS_READ, read, "What a rule, a sink or a bridge does.")]
 }
 
-async fn read(
-    State(context): State<AdminContext>,
-    body: Body<IntegrationName>,
-) -> Answer<IntegrationDefinition> {
-    let Json(IntegrationName { kind, name }) = body?;
+async fn read(Call(context, _, body): Call<IntegrationName>) -> Answer<IntegrationDefinition> {
+    let IntegrationName { kind, name } = body;
     let missing = format!("there is no {} {name:?} that this broker can read", kind.as_str());
     let found = with_view(&context, move |view| Ok(define(&view, kind, &name))).await?;
     let mut definition = found.ok_or_else(|| Refusal::new(Reason::NotFound, missing))?;

@@ -2,16 +2,14 @@
 
 use std::sync::Arc;
 
-use axum::extract::State;
-use axum::{Extension, Json};
+use axum::Json;
 use broker_admin_api::AdminRole::{Operator, Viewer};
 use broker_admin_api::{DrainRequest, DrainStatus, Reason, path};
-use broker_records::Actor;
 use broker_records::audit::Note;
 
 use super::AdminContext;
 use super::refusal::Refusal;
-use super::route::{Answer, Body, Route, get, post};
+use super::route::{Answer, Call, Route, get, post};
 use broker_cluster::hub::Drain;
 use broker_services::audit::acted;
 
@@ -22,12 +20,7 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-async fn begin(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<DrainRequest>,
-) -> Answer<DrainStatus> {
-    let Json(request) = body?;
+async fn begin(Call(context, actor, request): Call<DrainRequest>) -> Answer<DrainStatus> {
     check(&request)?;
     let drain = request.enabled.then(|| Drain {
         clients_per_second: request.clients_per_second,
@@ -48,7 +41,7 @@ async fn begin(
     Ok(Json(read(&context)))
 }
 
-async fn status(State(context): State<AdminContext>) -> Json<DrainStatus> {
+async fn status(context: AdminContext) -> Json<DrainStatus> {
     Json(read(&context))
 }
 

@@ -1,19 +1,17 @@
 //! Steps of the membership and of leadership, as they are asked for.
 
-use axum::extract::State;
-use axum::{Extension, Json};
+use axum::Json;
 use broker_admin_api::AdminRole::{Administrator, Operator};
 use broker_admin_api::{
     AddLearnerRequest, BootstrapRequest, DemoteRequest, MembershipChanged, NodeId, PromoteRequest,
     Reason, RemoveRequest, TransferAccepted, TransferRequest, path,
 };
 use broker_core::types::NodeId as CoreNodeId;
-use broker_records::Actor;
 use broker_records::audit::Note;
 
 use super::refusal::Refusal;
-use super::route::{Answer, Body, Route, post};
-use super::{AdminContext, status};
+use super::route::{Answer, Call, Route, post};
+use super::status;
 use broker_cluster::meta::MetaStatus;
 use broker_services::audit::acted;
 
@@ -39,11 +37,7 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-async fn bootstrap(
-    State(context): State<AdminContext>,
-    body: Body<BootstrapRequest>,
-) -> Answer<MembershipChanged> {
-    let Json(request) = body?;
+async fn bootstrap(Call(context, _, request): Call<BootstrapRequest>) -> Answer<MembershipChanged> {
     let own = &context.identity.cluster_id;
     if request.cluster_id != *own {
         let message =
@@ -60,31 +54,20 @@ async fn bootstrap(
 }
 
 async fn add_learner(
-    State(context): State<AdminContext>,
-    body: Body<AddLearnerRequest>,
+    Call(context, _, request): Call<AddLearnerRequest>,
 ) -> Answer<MembershipChanged> {
-    let Json(request) = body?;
     tracing::info!(node_id = %request.node_id, name = %request.name, "adding a learner");
     let (node, expected) = (core(request.node_id), request.expected_membership_log_index);
     Ok(changed(&context.meta.add_learner(node, &request.name, expected).await?))
 }
 
-async fn promote(
-    State(context): State<AdminContext>,
-    body: Body<PromoteRequest>,
-) -> Answer<MembershipChanged> {
-    let Json(request) = body?;
+async fn promote(Call(context, _, request): Call<PromoteRequest>) -> Answer<MembershipChanged> {
     tracing::info!(node_id = %request.node_id, "giving a learner its vote");
     let (node, expected) = (core(request.node_id), request.expected_membership_log_index);
     Ok(changed(&context.meta.promote(node, expected).await?))
 }
 
-async fn demote(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<DemoteRequest>,
-) -> Answer<MembershipChanged> {
-    let Json(request) = body?;
+async fn demote(Call(context, actor, request): Call<DemoteRequest>) -> Answer<MembershipChanged> {
     tracing::info!(node_id = %request.node_id, "taking a voter's vote");
     let (node, expected) = (core(request.node_id), request.expected_membership_log_index);
     let status = context.meta.demote(node, expected).await?;
@@ -92,12 +75,7 @@ async fn demote(
     Ok(changed(&status))
 }
 
-async fn remove(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<RemoveRequest>,
-) -> Answer<MembershipChanged> {
-    let Json(request) = body?;
+async fn remove(Call(context, actor, request): Call<RemoveRequest>) -> Answer<MembershipChanged> {
     tracing::info!(node_id = %request.node_id, "removing a member");
     let (node, expected) = (core(request.node_id), request.expected_membership_log_index);
     let status = context.meta.remove(node, expected).await?;
@@ -106,11 +84,8 @@ async fn remove(
 }
 
 async fn transfer(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<TransferRequest>,
+    Call(context, actor, request): Call<TransferRequest>,
 ) -> Answer<TransferAccepted> {
-    let Json(request) = body?;
     let to = context.meta.transfer_leader(request.to.map(core)).await?;
     tracing::info!(node_id = %to, "handing leadership over");
     acted(Note::action(actor, format!("handed leadership to the member {to}")));

@@ -4,19 +4,17 @@ use std::collections::VecDeque;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use axum::extract::State;
-use axum::{Extension, Json};
+use axum::Json;
 use broker_admin_api::AdminRole::Operator;
 use broker_admin_api::{MoveRequest, MoveStatus, Reason, path};
 use broker_process::sync::lock;
-use broker_records::Actor;
 use broker_records::audit::Note;
 use tokio::task::JoinHandle;
 
 use super::AdminContext;
 use super::drain::check_rate;
 use super::refusal::Refusal;
-use super::route::{Answer, Body, Route, post};
+use super::route::{Answer, Call, Route, post};
 use super::workers::command;
 use broker_services::audit::acted;
 use broker_services::pacing::Portions;
@@ -33,12 +31,7 @@ pub(super) fn routes() -> Vec<Route> {
     vec![post(Operator, path::CLIENTS_MOVE, begin, "Moves some clients to other brokers.")]
 }
 
-async fn begin(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<MoveRequest>,
-) -> Answer<MoveStatus> {
-    let Json(mut request) = body?;
+async fn begin(Call(context, actor, mut request): Call<MoveRequest>) -> Answer<MoveStatus> {
     check_rate(request.clients_per_second)?;
     if let Some(note) = request.note.take() {
         if note.len() > MoveRequest::NOTE_BYTES_MAX {

@@ -2,7 +2,7 @@
 //! it can't differ from them.
 
 use axum::extract::rejection::QueryRejection;
-use axum::extract::{Path, Query, Request, State};
+use axum::extract::{Path, Query, Request};
 use axum::http::HeaderMap;
 use axum::response::{Redirect, Response};
 use axum::{Extension, Json};
@@ -12,7 +12,7 @@ use schemars::{JsonSchema, SchemaGenerator};
 use serde_json::{Value, json};
 
 use super::refusal::Refusal;
-use super::route::{Body, Route};
+use super::route::{Body, Call, Route};
 
 /// The document, as JSON.
 #[must_use]
@@ -113,7 +113,7 @@ pub(super) trait Input {
     fn describe(_operation: &mut Operation<'_>) {}
 }
 
-impl<T> Input for State<T> {}
+impl Input for super::AdminContext {}
 impl<T> Input for Extension<T> {}
 impl Input for HeaderMap {}
 
@@ -121,6 +121,12 @@ impl<T: JsonSchema> Input for Body<T> {
     fn describe(operation: &mut Operation<'_>) {
         let content = content::<T>(operation.requests);
         operation.value["requestBody"] = json!({"required": true, "content": content});
+    }
+}
+
+impl<T: JsonSchema, Who> Input for Call<T, Who> {
+    fn describe(operation: &mut Operation<'_>) {
+        <Body<T> as Input>::describe(operation);
     }
 }
 

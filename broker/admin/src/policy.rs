@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use axum::extract::{Path, State};
-use axum::{Extension, Json};
+use axum::Json;
+use axum::extract::Path;
 use broker_admin_api::AdminRole::Administrator;
 use broker_admin_api::{PolicyChangeApplied, Reason, path};
 use broker_extension::{ExtensionRecord, Piece};
@@ -15,7 +15,7 @@ use broker_schema::SchemaRecord;
 use super::AdminContext;
 use super::caller::Caller;
 use super::refusal::Refusal;
-use super::route::{Answer, Body, Route, get, post};
+use super::route::{Answer, Call, Route, get, post};
 use broker_cluster::records::SyncError;
 
 /// Longest body of a change: JSON is longer than the log's own form of it.
@@ -60,14 +60,11 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-async fn digests(State(context): State<AdminContext>) -> Json<PolicyDigests> {
+async fn digests(context: AdminContext) -> Json<PolicyDigests> {
     Json(context.records.current().digests())
 }
 
-async fn bucket(
-    State(context): State<AdminContext>,
-    Path(number): Path<String>,
-) -> Answer<BucketKeys> {
+async fn bucket(context: AdminContext, Path(number): Path<String>) -> Answer<BucketKeys> {
     let number: BucketIndex = number.parse().map_err(|_| {
         Refusal::new(Reason::BadRequest, format!("bucket {number:?} must be a number of 0 to 255"))
     })?;
@@ -75,11 +72,8 @@ async fn bucket(
 }
 
 async fn change(
-    State(context): State<AdminContext>,
-    Extension(caller): Extension<Caller>,
-    body: Body<PolicyChange>,
+    Call(context, caller, mut change): Call<PolicyChange, Caller>,
 ) -> Answer<PolicyChangeApplied> {
-    let Json(mut change) = body?;
     if caller.is_operator() {
         // A deleted object has no editor to name. The audit names the record's stored origin.
         for key in &change.removals {
@@ -100,21 +94,13 @@ async fn change(
     }
 }
 
-async fn owners(
-    State(context): State<AdminContext>,
-    body: Body<Vec<RecordKey>>,
-) -> Answer<Vec<Ownership>> {
-    let Json(keys) = body?;
+async fn owners(Call(context, _, keys): Call<Vec<RecordKey>>) -> Answer<Vec<Ownership>> {
     let policy = context.records.current();
     let foreign = keys.iter().filter_map(|key| policy.records().check(Owner::Operator, key).err());
     Ok(Json(foreign.collect()))
 }
 
-async fn records(
-    State(context): State<AdminContext>,
-    body: Body<BTreeSet<RecordKey>>,
-) -> Answer<Vec<Record>> {
-    let Json(keys) = body?;
+async fn records(Call(context, _, keys): Call<BTreeSet<RecordKey>>) -> Answer<Vec<Record>> {
     // The operator would delete a record that a lagging copy lacks.
     let policy = context.records.fresh().await?;
     let asked = keys.iter().filter(|key| READABLE_KINDS.contains(&key.kind_name()));

@@ -1,19 +1,18 @@
 //! The routes of the list of revoked certificates.
 
-use axum::extract::State;
-use axum::{Extension, Json};
+use axum::Json;
 use broker_admin_api::AdminRole::{Administrator, Viewer};
 use broker_admin_api::{Reason, RevocationPage, RevocationQuery, RevocationRow, path};
 use broker_policy::{Edit, Policy};
 use broker_process::blocking::spawn_blocking;
-use broker_records::{Actor, Owner};
+use broker_records::Owner;
 use broker_revocation::{
     ListChanges, ListQuery, REVOCATION_LEVEL, RevokeRequest, Revoked, SHARD_COUNT, Shard,
 };
 
+use super::paging;
 use super::refusal::Refusal;
-use super::route::{Answer, Body, Route, post};
-use super::{AdminContext, paging};
+use super::route::{Answer, Call, Route, post};
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
@@ -29,12 +28,7 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-async fn revoke(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<RevokeRequest>,
-) -> Answer<Revoked> {
-    let Json(request) = body?;
+async fn revoke(Call(context, actor, request): Call<RevokeRequest>) -> Answer<Revoked> {
     let level = u32::from(*context.meta.feature_level().borrow());
     if level < REVOCATION_LEVEL {
         let message = format!(
@@ -55,18 +49,14 @@ async fn revoke(
     Ok(Json(Revoked { added, enforced }))
 }
 
-async fn list(State(context): State<AdminContext>, body: Body<ListQuery>) -> Answer<ListChanges> {
-    let Json(query) = body?;
+async fn list(Call(context, _, query): Call<ListQuery>) -> Answer<ListChanges> {
     // The operator would sign a CRL without the entries that a lagging copy lacks.
     let policy = context.records.fresh().await?;
     Ok(Json(spawn_blocking(move || query.answer(&policy)).await?))
 }
 
-async fn search(
-    State(context): State<AdminContext>,
-    body: Body<RevocationQuery>,
-) -> Answer<RevocationPage> {
-    let (Json(query), policy) = (body?, context.records.current());
+async fn search(Call(context, _, query): Call<RevocationQuery>) -> Answer<RevocationPage> {
+    let policy = context.records.current();
     spawn_blocking(move || page(&policy, &query)).await?.map(Json)
 }
 

@@ -4,13 +4,15 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::rejection::JsonRejection;
-use axum::extract::{DefaultBodyLimit, Request};
+use axum::extract::{DefaultBodyLimit, FromRequest, FromRequestParts, Request};
 use axum::handler::Handler;
-use axum::http::Method;
+use axum::http::{Method, request::Parts};
 use axum::response::Response;
 use axum::routing::{self, MethodRouter};
-use broker_admin_api::AdminRole;
+use broker_admin_api::{AdminRole, Reason};
+use broker_records::Actor;
 use futures::future::BoxFuture;
+use serde::de::DeserializeOwned;
 
 use super::AdminContext;
 use super::openapi::{Described, Operation};
@@ -18,6 +20,29 @@ use super::refusal::Refusal;
 
 pub(super) type Answer<T> = Result<Json<T>, Refusal>;
 pub(super) type Body<T> = Result<Json<T>, JsonRejection>;
+
+/// The arguments of an authenticated request: the context, the `Actor` or `Caller`, and the JSON body.
+pub(super) struct Call<T, Who = Actor>(pub(super) AdminContext, pub(super) Who, pub(super) T);
+
+impl<T: DeserializeOwned, Who: Send + Sync + 'static> FromRequest<AdminContext> for Call<T, Who> {
+    type Rejection = Refusal;
+
+    async fn from_request(mut request: Request, context: &AdminContext) -> Result<Self, Refusal> {
+        let who = request.extensions_mut().remove::<Who>();
+        let who =
+            who.ok_or_else(|| Refusal::new(Reason::Internal, "the route requires no role"))?;
+        let Json(body) = Json::<T>::from_request(request, &()).await?;
+        Ok(Self(context.clone(), who, body))
+    }
+}
+
+impl FromRequestParts<Self> for AdminContext {
+    type Rejection = std::convert::Infallible;
+
+    async fn from_request_parts(_: &mut Parts, context: &Self) -> Result<Self, Self::Rejection> {
+        Ok(context.clone())
+    }
+}
 
 /// A method and a path, with the handler.
 pub(super) struct Route {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
@@ -167,7 +167,7 @@ async fn in_time(request: Request, next: Next) -> Response {
 }
 
 /// That this is answered shows that the main thread is well; the hub tells of the cluster's.
-async fn healthz(State(context): State<AdminContext>) -> (StatusCode, &'static str) {
+async fn healthz(context: AdminContext) -> (StatusCode, &'static str) {
     if context.hub.is_alive() {
         (StatusCode::OK, "ok\n")
     } else {
@@ -175,14 +175,14 @@ async fn healthz(State(context): State<AdminContext>) -> (StatusCode, &'static s
     }
 }
 
-async fn readyz(State(context): State<AdminContext>) -> (StatusCode, String) {
+async fn readyz(context: AdminContext) -> (StatusCode, String) {
     match status::readiness(&context) {
         None => (StatusCode::OK, "ok\n".to_owned()),
         Some(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),
     }
 }
 
-async fn metrics(State(context): State<AdminContext>) -> Result<String, Refusal> {
+async fn metrics(context: AdminContext) -> Result<String, Refusal> {
     // Sampling many queues would hold up the acceptors, which share this thread.
     Ok(spawn_blocking(move || context.metrics.text()).await?)
 }

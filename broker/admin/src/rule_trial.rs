@@ -7,8 +7,7 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
 
-use axum::extract::State;
-use axum::{Extension, Json};
+use axum::Json;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use broker_admin_api::AdminRole::{self, Viewer};
@@ -20,10 +19,9 @@ use broker_schema::Schemas;
 use broker_sql::{Context, Message, Properties, Query, SyntaxError};
 use tokio::sync::Semaphore;
 
-use super::AdminContext;
 use super::caller::Caller;
 use super::refusal::Refusal;
-use super::route::{Answer, Body, Route, post};
+use super::route::{Answer, Call, Route, post};
 use crate::history::since_1970;
 use broker_kinds::STACK_BYTES;
 use broker_process::blocking::aside;
@@ -71,11 +69,9 @@ pub(super) fn from(Rule { query, .. }: &Rule) -> [Vec<String>; 2] {
 }
 
 async fn test(
-    State(context): State<AdminContext>,
-    Extension(Caller { role, .. }): Extension<Caller>,
-    body: Body<RuleTestRequest>,
+    Call(context, Caller { role, .. }, body): Call<RuleTestRequest, Caller>,
 ) -> Answer<RuleTestResult> {
-    let Json(RuleTestRequest { sql, messages }) = body?;
+    let RuleTestRequest { sql, messages } = body;
     if messages.len() > MESSAGES_MAX {
         let message = format!("send at most {MESSAGES_MAX} messages at a time");
         return Err(Refusal::new(Reason::InvalidField, message));

@@ -1,6 +1,5 @@
 //! The status of rules, sinks and bridges, and their dead letters.
 
-use axum::extract::State;
 use axum::{Extension, Json};
 use broker_admin_api::AdminRole::{Administrator, Operator, Viewer};
 use broker_admin_api::{
@@ -14,12 +13,12 @@ use serde::{Deserialize, Serialize};
 use super::AdminContext;
 use super::peers::{Question, Served, everywhere};
 use super::refusal::Refusal;
-use super::route::{Answer, Body, Route, get, post};
+use super::route::{Answer, Call, Route, get, post};
 use broker_kinds::integrations::{DeadLetterError, Disposal};
 
 /// A list of dead letters shows payloads, and a discard loses them.
 pub(super) fn routes() -> Vec<Route> {
-    let disposing = |disposal| move |state, actor, body| dispose(disposal, state, actor, body);
+    let disposing = |disposal| move |call| dispose(disposal, call);
     let (replay, discard) = (disposing(Disposal::Replay), disposing(Disposal::Discard));
     vec![
         get(Viewer, path::INTEGRATIONS, status, "Rules, sinks and bridges on this broker."),
@@ -46,12 +45,12 @@ impl Question for Statuses {
     }
 }
 
-async fn status(State(context): State<AdminContext>) -> Json<Vec<IntegrationStatus>> {
+async fn status(context: AdminContext) -> Json<Vec<IntegrationStatus>> {
     Json(context.kinds.integrations.status())
 }
 
 async fn all(
-    State(context): State<AdminContext>,
+    context: AdminContext,
     Extension(actor): Extension<Actor>,
 ) -> Answer<Gathered<IntegrationList>> {
     let parts = everywhere(&context, &actor, Statuses).await?;
@@ -60,12 +59,7 @@ async fn all(
     })))
 }
 
-async fn list(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<DeadLetterRequest>,
-) -> Answer<DeadLetterList> {
-    let Json(request) = body?;
+async fn list(Call(context, actor, request): Call<DeadLetterRequest>) -> Answer<DeadLetterList> {
     let list = context.kinds.integrations.dead_letters(&request).await?;
     let (kind, name) = (request.kind.as_str(), request.name);
     broker_services::audit::acted(Note::action(
@@ -77,11 +71,8 @@ async fn list(
 
 async fn dispose(
     disposal: Disposal,
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<DeadLetterRequest>,
+    Call(context, actor, request): Call<DeadLetterRequest>,
 ) -> Answer<DeadLettersTaken> {
-    let Json(request) = body?;
     // The task goes on if the caller hangs up, so no letter is left in both queues.
     let task = tokio::spawn(async move {
         let result = context.kinds.integrations.dispose(&request, disposal).await;

@@ -1,7 +1,6 @@
 //! `GET /v1/status`: the facts of one moment.
 
 use axum::Json;
-use axum::extract::State;
 use broker_admin_api::AdminRole::Viewer;
 use broker_admin_api::{
     BrokerState, BrokerStatus, Connects, Member, NodeId, PeerLink, PolicyCounts, PolicyStatus,
@@ -19,7 +18,7 @@ pub(super) fn routes() -> Vec<Route> {
     vec![get(Viewer, path::STATUS, own, "The state of this broker.")]
 }
 
-async fn own(State(context): State<AdminContext>) -> Json<BrokerStatus> {
+async fn own(context: AdminContext) -> Json<BrokerStatus> {
     Json(read(&context))
 }
 

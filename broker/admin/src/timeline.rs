@@ -3,7 +3,6 @@
 use std::cmp::Reverse;
 use std::collections::HashMap;
 
-use axum::extract::State;
 use axum::{Extension, Json};
 use broker_admin_api::AdminRole::Viewer;
 use broker_admin_api::{
@@ -17,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::peers::{Question, Served, everywhere};
 use super::refusal::Refusal;
-use super::route::{Answer, Body, Route, get, post};
+use super::route::{Answer, Call, Route, get, post};
 use super::workers::inspect;
 use super::{AdminContext, paging};
 
@@ -103,11 +102,8 @@ impl Question for Events {
 }
 
 async fn events(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<ClientEventQuery>,
+    Call(context, actor, query): Call<ClientEventQuery>,
 ) -> Answer<Gathered<ClientEventPage>> {
-    let Json(query) = body?;
     let limit = paging::limit(query.limit)?;
     let parts = everywhere(&context, &actor, Events(query)).await?;
     let since = parts.given.values().map(|part| part.remembered_since_ms).max();
@@ -199,7 +195,7 @@ impl Question for Attempts {
 }
 
 async fn flapping(
-    State(context): State<AdminContext>,
+    context: AdminContext,
     Extension(actor): Extension<Actor>,
 ) -> Answer<Gathered<FlappingList>> {
     let parts = everywhere(&context, &actor, Attempts).await?;

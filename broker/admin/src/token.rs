@@ -1,20 +1,19 @@
 //! Tokens of the admin API: a kind of record, and its routes.
 
-use axum::extract::State;
-use axum::{Extension, Json};
+use axum::Json;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use broker_admin_api::AdminRole::Administrator;
 use broker_admin_api::{
     NameRequest, Reason, RoleChanged, TokenCreated, TokenRequest, TokenSummary, path,
 };
-use broker_records::{Actor, Kind};
+use broker_records::Kind;
 use ring::rand::SystemRandom;
 use serde::{Deserialize, Serialize};
 
 use super::login::fingerprint;
 use super::refusal::Refusal;
-use super::route::{Answer, Body, Route, get, post};
+use super::route::{Answer, Call, Route, get, post};
 use super::{AdminContext, console};
 
 /// Begins every token, so that a scanner for leaked secrets can find one.
@@ -85,16 +84,12 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-async fn list(State(context): State<AdminContext>) -> Json<Vec<TokenSummary>> {
+async fn list(context: AdminContext) -> Json<Vec<TokenSummary>> {
     Json(context.records.current().all::<Token>().map(|token| token.summary).collect())
 }
 
-async fn create(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<TokenRequest>,
-) -> Answer<TokenCreated> {
-    let Json(TokenRequest { name, role, lifetime_seconds }) = body?;
+async fn create(Call(context, actor, body): Call<TokenRequest>) -> Answer<TokenCreated> {
+    let TokenRequest { name, role, lifetime_seconds } = body;
     let seconds = lifetime_seconds.unwrap_or(DEFAULT_DAYS * DAY_SECONDS);
     if !(1..=DAYS_MAX * DAY_SECONDS).contains(&seconds) {
         let message = format!("lifetime_seconds {seconds}: give 1 second to {DAYS_MAX} days");
@@ -115,10 +110,6 @@ async fn create(
     Ok(Json(TokenCreated { token, summary: record.summary }))
 }
 
-async fn revoke(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<NameRequest>,
-) -> Answer<RoleChanged> {
-    console::remove::<Token>(&context, &actor, &body?.name).await.map(Json)
+async fn revoke(Call(context, actor, body): Call<NameRequest>) -> Answer<RoleChanged> {
+    console::remove::<Token>(&context, &actor, &body.name).await.map(Json)
 }

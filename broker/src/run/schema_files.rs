@@ -1,7 +1,5 @@
 //! Reads the files that `[[schema]]` names, and checks the result. IO.
 
-use std::fs::File;
-use std::io::{self, Read as _};
 use std::path::Path;
 
 use broker_config::{EntryError, KeyPath, Mistake, SchemaSpec, SchemaVersion, Step};
@@ -58,16 +56,7 @@ fn fill(version: &mut SchemaVersion) -> Result<Option<String>, String> {
 
 /// The content of a file that has at least one byte, and at most those that are `left`.
 fn bytes_of(path: &Path, left: &mut usize) -> Result<Vec<u8>, String> {
-    let read = || {
-        // Opening a pipe would wait for its writer.
-        if !path.metadata()?.is_file() {
-            return Err(io::Error::other("it is not a plain file"));
-        }
-        let mut bytes = Vec::new();
-        File::open(path)?.take(*left as u64 + 1).read_to_end(&mut bytes).map(|_| bytes)
-    };
-    let shown = path.display();
-    let bytes = read().map_err(|error| format!("{shown} can't be read: {error}"))?;
+    let (bytes, shown) = (broker_kinds::extensions::files::bytes_of(path, *left)?, path.display());
     let too_long = || format!("{shown} is too long: a schema has at most 1 MiB, with its imports");
     *left = left.checked_sub(bytes.len()).ok_or_else(too_long)?;
     if bytes.is_empty() {

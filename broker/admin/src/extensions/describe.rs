@@ -8,8 +8,9 @@ use broker_admin_api::{
 };
 use broker_config::{ExtensionGrants, ExtensionLimits, ExtensionSpec, OnHookFailure};
 use broker_extension::{ExtensionRecord, Hook};
-use broker_policy::{Policy, Record};
-use broker_records::{Digest, Opaque, RecordKey};
+use broker_kinds::table::records;
+use broker_policy::Policy;
+use broker_records::{Digest, Opaque};
 use mqtt_protocol::topic::matches;
 
 use crate::rights::View;
@@ -20,14 +21,14 @@ type Reports = BTreeMap<String, Vec<IntegrationStatus>>;
 /// All extensions, in the order in which they run.
 pub(super) fn summaries(view: &View, reports: &Reports) -> Vec<ExtensionSummary> {
     let row = |record: &Opaque| summary(view, record, &read(record), &on_brokers(reports, record));
-    let mut rows: Vec<_> = records(&view.policy).filter_map(row).collect();
+    let mut rows: Vec<_> = records::<ExtensionRecord>(&view.policy).filter_map(row).collect();
     rows.sort_by(|one, other| (one.order, &one.name).cmp(&(other.order, &other.name)));
     rows
 }
 
 /// Only chosen fields leave. A setting's value may be a secret, and so may a secret's path.
 pub(super) fn detail(view: &View, reports: &Reports, name: &str) -> Option<ExtensionDetail> {
-    let record = records(&view.policy).find(|record| record.name == name)?;
+    let record = records::<ExtensionRecord>(&view.policy).find(|record| record.name == name)?;
     let (extension, statuses) = (read(record), on_brokers(reports, record));
     let summary = summary(view, record, &extension, &statuses)?;
     let ExtensionRecord { spec, module } = extension;
@@ -61,7 +62,7 @@ pub(crate) fn at_delivery(policy: &Policy, topic: &str) -> Vec<String> {
         };
         is_covered && module.known_hooks().has(Hook::Deliver)
     };
-    let found = records(policy).map(read).filter(sees);
+    let found = records::<ExtensionRecord>(policy).map(read).filter(sees);
     let mut found: Vec<_> = found.map(|it| (it.spec.order, it.spec.name)).collect();
     found.sort();
     found.into_iter().map(|(_, name)| name).collect()
@@ -107,14 +108,6 @@ fn on_brokers<'a>(reports: &'a Reports, record: &Opaque) -> BTreeMap<&'a str, In
         (broker.as_str(), status)
     });
     statuses.collect()
-}
-
-fn records(policy: &Policy) -> impl Iterator<Item = &Opaque> {
-    let all = policy.records().of_kind(RecordKey::of::<ExtensionRecord>(""));
-    all.filter_map(|record| match record {
-        Record::Other(opaque) => Some(opaque),
-        _ => None,
-    })
 }
 
 /// A record that this broker can't read shows only its name and its problem.

@@ -2,7 +2,6 @@
 
 mod describe;
 
-use axum::extract::State;
 use axum::{Extension, Json};
 use broker_admin_api::AdminRole::{Operator, Viewer};
 use broker_admin_api::{
@@ -22,7 +21,7 @@ use super::clients::Disconnect;
 use super::peers::{Question, Served, everywhere};
 use super::refusal::Refusal;
 use super::rights::with_view;
-use super::route::{Answer, Body, Route, get, post};
+use super::route::{Answer, Call, Route, get, post};
 
 pub(super) use describe::at_delivery;
 
@@ -57,7 +56,7 @@ impl Question for Statuses {
 }
 
 async fn list(
-    State(context): State<AdminContext>,
+    context: AdminContext,
     Extension(actor): Extension<Actor>,
 ) -> Answer<Gathered<ExtensionList>> {
     let parts = everywhere(&context, &actor, Statuses { only: None }).await?;
@@ -68,11 +67,9 @@ async fn list(
 
 /// A log may quote payloads. So a viewer gets none, and the audit has each look at one.
 async fn read(
-    State(context): State<AdminContext>,
-    Extension(caller): Extension<Caller>,
-    body: Body<ExtensionRequest>,
+    Call(context, caller, body): Call<ExtensionRequest, Caller>,
 ) -> Answer<Gathered<ExtensionDetail>> {
-    let Json(ExtensionRequest { name, without_log }) = body?;
+    let ExtensionRequest { name, without_log } = body;
     if context.records.current().records().get(&RecordKey::of::<ExtensionRecord>(&name)).is_none() {
         return Err(missing(&name));
     }

@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use axum::extract::State;
-use axum::{Extension, Json};
+use axum::Json;
 use broker_admin_api::AdminRole::Viewer;
 use broker_admin_api::{Gathered, HistoryRequest, MetricsHistory, Reason, path};
 use broker_process::blocking::spawn_blocking;
@@ -14,7 +13,7 @@ use super::{RANGE_SECONDS, Row, Window, since_1970};
 use crate::AdminContext;
 use crate::peers::{Question, Served, everywhere};
 use crate::refusal::Refusal;
-use crate::route::{Answer, Body, Route, post};
+use crate::route::{Answer, Call, Route, post};
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![post(Viewer, path::METRICS_HISTORY, history, "The numbers of up to seven days.")]
@@ -44,11 +43,9 @@ impl Question for Samples {
 }
 
 async fn history(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<HistoryRequest>,
+    Call(context, actor, body): Call<HistoryRequest>,
 ) -> Answer<Gathered<MetricsHistory>> {
-    let Json(HistoryRequest { range_seconds, broker }) = body?;
+    let HistoryRequest { range_seconds, broker } = body;
     if !RANGE_SECONDS.contains(&range_seconds) {
         let (least, most) = RANGE_SECONDS.into_inner();
         let message = format!("range_seconds must be from {least} to {most}");

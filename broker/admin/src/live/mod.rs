@@ -12,8 +12,7 @@ mod tree_test;
 
 use std::collections::BTreeMap;
 
-use axum::extract::State;
-use axum::{Extension, Json};
+use axum::Json;
 use broker_admin_api::AdminRole::{Operator, Viewer};
 use broker_admin_api::{
     Gathered, Reason, TopicTree, TraceEvent, TracePage, TraceRequest, TreeRequest, WatchPage,
@@ -36,7 +35,7 @@ use super::caller::Caller;
 use super::console::invalid;
 use super::peers::{Parts, Question, Served, everywhere};
 use super::refusal::Refusal;
-use super::route::{Answer, Body, Route, post};
+use super::route::{Answer, Call, Route, post};
 
 const ID_BYTES_MAX: usize = 64;
 const OPEN_MAX: usize = 100;
@@ -131,11 +130,9 @@ async fn read_on(
 }
 
 async fn trace(
-    State(context): State<AdminContext>,
-    Extension(caller): Extension<Caller>,
-    body: Body<TraceRequest>,
+    Call(context, caller, body): Call<TraceRequest, Caller>,
 ) -> Answer<Gathered<TracePage>> {
-    let Json(TraceRequest { id, client_id, topic, payloads, cursor }) = body?;
+    let TraceRequest { id, client_id, topic, payloads, cursor } = body;
     let subject = match (client_id, topic) {
         (Some(id), None) if (1..=usize::from(u16::MAX)).contains(&id.len()) => Subject::Client(id),
         (Some(_), None) => return Err(invalid("client_id: give 1 to 65,535 bytes")),
@@ -164,11 +161,9 @@ fn origin_of(policy: &Policy, role: &str) -> Option<String> {
 }
 
 async fn watch(
-    State(context): State<AdminContext>,
-    Extension(caller): Extension<Caller>,
-    body: Body<WatchRequest>,
+    Call(context, caller, body): Call<WatchRequest, Caller>,
 ) -> Answer<Gathered<WatchPage>> {
-    let Json(WatchRequest { id, filter, cursor }) = body?;
+    let WatchRequest { id, filter, cursor } = body;
     let wish = Wish { id, subject: Subject::Messages(checked_filter(filter)?), has_payloads: true };
     let Gathered { answer: (entries, page), silent } =
         read_on(&context, &caller, wish, cursor).await?;
@@ -182,11 +177,9 @@ async fn watch(
 }
 
 async fn topics(
-    State(context): State<AdminContext>,
-    Extension(caller): Extension<Caller>,
-    body: Body<TreeRequest>,
+    Call(context, caller, body): Call<TreeRequest, Caller>,
 ) -> Answer<Gathered<TopicTree>> {
-    let Json(TreeRequest { id, open, search, payloads }) = body?;
+    let TreeRequest { id, open, search, payloads } = body;
     if open.len() > OPEN_MAX {
         return Err(invalid(format!("open: give at most {OPEN_MAX} topics")));
     }

@@ -1,6 +1,5 @@
 //! Local accounts of the console: a kind of record, and its routes. None exists until somebody makes it.
 
-use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::{Extension, Json};
 use broker_admin_api::AdminRole::{Administrator, Viewer};
@@ -18,7 +17,7 @@ use super::trail::Deed;
 use super::{BODY_BYTES_MAX, Basis, Grant, Source, fingerprint, invalid, now, refuse, session};
 use crate::caller::{Caller, Claim, Denial};
 use crate::refusal::Refusal;
-use crate::route::{Answer, Body, Route, get, post};
+use crate::route::{Answer, Body, Call, Route, get, post};
 use crate::{AdminContext, console};
 
 /// Begins the name of a caller with an account.
@@ -91,16 +90,12 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-async fn list(State(context): State<AdminContext>) -> Json<Vec<AccountSummary>> {
+async fn list(context: AdminContext) -> Json<Vec<AccountSummary>> {
     Json(context.records.current().all::<Account>().map(|account| account.summary).collect())
 }
 
-async fn set(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<AccountRequest>,
-) -> Answer<RoleChanged> {
-    let Json(AccountRequest { name, role, password }) = body?;
+async fn set(Call(context, actor, body): Call<AccountRequest>) -> Answer<RoleChanged> {
+    let AccountRequest { name, role, password } = body;
     let Some(password) = password else {
         let with_role = |old: Account| {
             Ok(Account { summary: AccountSummary { role, ..old.summary }, password: old.password })
@@ -114,17 +109,13 @@ async fn set(
     console::put(&context, &actor, &Account { summary, password }, |_| Ok(())).await.map(Json)
 }
 
-async fn remove(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<NameRequest>,
-) -> Answer<RoleChanged> {
-    console::remove::<Account>(&context, &actor, &body?.name).await.map(Json)
+async fn remove(Call(context, actor, body): Call<NameRequest>) -> Answer<RoleChanged> {
+    console::remove::<Account>(&context, &actor, &body.name).await.map(Json)
 }
 
 /// The account's other sessions end, and this one gets a new cookie.
 async fn change_password(
-    State(context): State<AdminContext>,
+    context: AdminContext,
     Extension(caller): Extension<Caller>,
     headers: HeaderMap,
     body: Body<PasswordRequest>,

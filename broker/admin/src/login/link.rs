@@ -4,8 +4,7 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::Mutex;
 
-use axum::extract::State;
-use axum::{Extension, Json};
+use axum::Json;
 use broker_admin_api::AdminRole::Viewer;
 use broker_admin_api::{LinkRequest, LoginLink, Reason, path};
 use broker_config::Console;
@@ -19,7 +18,7 @@ use crate::AdminContext;
 use crate::caller::{Caller, Claim, Denial};
 use crate::peers::{Question, everywhere};
 use crate::refusal::Refusal;
-use crate::route::{Answer, Body, Route, post};
+use crate::route::{Answer, Call, Route, post};
 
 const LINK_SECONDS: i64 = 15 * 60;
 /// Unused links of one caller. A further one replaces its oldest.
@@ -106,12 +105,8 @@ pub(super) fn routes() -> Vec<Route> {
     vec![post(Viewer, path::LOGIN_LINKS, create, "Makes a one-time link in the caller's name.")]
 }
 
-async fn create(
-    State(context): State<AdminContext>,
-    Extension(caller): Extension<Caller>,
-    body: Body<LinkRequest>,
-) -> Answer<LoginLink> {
-    let (desk, now, role) = (&context.desk, now(), body?.role.unwrap_or(caller.role));
+async fn create(Call(context, caller, body): Call<LinkRequest, Caller>) -> Answer<LoginLink> {
+    let (desk, now, role) = (&context.desk, now(), body.role.unwrap_or(caller.role));
     if role > caller.role {
         return Err(super::invalid(format!("role: give at most your own, {}", caller.role)));
     }

@@ -16,7 +16,6 @@ mod trail;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, OnceLock};
 
-use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::{Extension, Json};
 use base64::Engine as _;
@@ -103,13 +102,13 @@ pub(super) fn questions() -> Vec<Served> {
     vec![Served::of::<keyring::Keyring>(), Served::of::<link::Redeem>()]
 }
 
-async fn methods(State(context): State<AdminContext>) -> Json<LoginMethods> {
+async fn methods(context: AdminContext) -> Json<LoginMethods> {
     let accounts = context.records.current().all::<account::Account>().next().is_some();
     Json(LoginMethods { oidc: context.desk.provider.is_some(), accounts })
 }
 
 async fn log_in(
-    State(context): State<AdminContext>,
+    context: AdminContext,
     Extension(peer): Extension<Arc<Peer>>,
     headers: HeaderMap,
     body: Body<LoginRequest>,
@@ -143,7 +142,7 @@ async fn log_in(
 }
 
 async fn log_out(
-    State(context): State<AdminContext>,
+    context: AdminContext,
     Extension(peer): Extension<Arc<Peer>>,
     headers: HeaderMap,
 ) -> Result<(HeaderMap, Json<LoggedOut>), Refusal> {

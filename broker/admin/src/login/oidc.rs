@@ -5,8 +5,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::Extension;
+use axum::extract::Query;
 use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
 use axum::http::HeaderMap;
 use axum::http::header::SET_COOKIE;
 use axum::response::Redirect;
@@ -125,7 +125,7 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-async fn start(State(context): State<AdminContext>) -> Result<(HeaderMap, Redirect), Refusal> {
+async fn start(context: AdminContext) -> Result<(HeaderMap, Redirect), Refusal> {
     let (provider, secret) = (provider(&context)?, random()?);
     Ok(match provider.flow.begin(&attempt_of(&secret), now().unsigned_abs()).await {
         Ok(url) => (provider.remember(&context, &secret, ATTEMPT_SECONDS), Redirect::to(&url)),
@@ -134,7 +134,7 @@ async fn start(State(context): State<AdminContext>) -> Result<(HeaderMap, Redire
 }
 
 async fn callback(
-    State(context): State<AdminContext>,
+    context: AdminContext,
     Extension(peer): Extension<Arc<Peer>>,
     headers: HeaderMap,
     query: Result<Query<Callback>, QueryRejection>,

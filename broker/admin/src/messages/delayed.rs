@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use axum::extract::State;
-use axum::{Extension, Json};
+use axum::Json;
 use broker_admin_api::{
     DelayedId, DelayedQuery, DelayedRequest, DelayedSummary, EntryDeleted, Gathered, Listing,
     MessageContent, Reason,
@@ -25,7 +24,7 @@ use super::page::{Page, Row};
 use super::{AdminContext, Refusal, audit, check_removals, commit};
 use crate::paging::limit;
 use crate::peers::{Question, everywhere};
-use crate::route::{Answer, Body};
+use crate::route::{Answer, Call};
 use crate::workers::{command, inspect, scan};
 
 impl Row for DelayedSummary {
@@ -104,11 +103,8 @@ impl Question for List {
 }
 
 pub(super) async fn list(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<DelayedQuery>,
+    Call(context, actor, query): Call<DelayedQuery>,
 ) -> Answer<Gathered<Listing<DelayedSummary>>> {
-    let Json(query) = body?;
     check_filter(query.filter.as_deref())?;
     let (limit, store) = (limit(query.limit)?, context.meta.state());
     let (mut search, mut next) = (Search::new(&query, limit, None, 0), Some(start_of(&query)));
@@ -160,11 +156,9 @@ impl Question for Read {
 }
 
 pub(super) async fn read(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<DelayedRequest>,
+    Call(context, actor, body): Call<DelayedRequest>,
 ) -> Answer<Option<MessageContent>> {
-    let Json(DelayedRequest { id }) = body?;
+    let DelayedRequest { id } = body;
     let found = match &id.broker {
         Some(broker) => ask_holder(&context, &actor, broker, Read(id.clone())).await?,
         None => kept(&context, &id).await?.as_deref().and_then(content),
@@ -199,11 +193,9 @@ impl Question for Delete {
 }
 
 pub(super) async fn delete(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<DelayedRequest>,
+    Call(context, actor, body): Call<DelayedRequest>,
 ) -> Answer<EntryDeleted> {
-    let Json(DelayedRequest { id }) = body?;
+    let DelayedRequest { id } = body;
     let nothing = EntryDeleted { deleted: false };
     if let Some(broker) = &id.broker {
         let answer = ask_holder(&context, &actor, broker, Delete(id.clone())).await?;

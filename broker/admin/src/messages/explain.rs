@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use axum::extract::State;
-use axum::{Extension, Json};
+use axum::Json;
 use broker_admin_api::{
     Gathered, MessageWay, WayCounts, WayExtension, WayIntegrationOutcome, WayRequest, WayRetained,
     WayRight,
@@ -25,7 +24,7 @@ use crate::access::{Login, login, on_listener};
 use crate::extensions::at_delivery;
 use crate::paging::limit;
 use crate::peers::{Question, everywhere};
-use crate::route::{Answer, Body};
+use crate::route::{Answer, Call};
 use crate::rule_trial::in_turn;
 use crate::workers::{any_worker, command, inspect};
 
@@ -58,11 +57,8 @@ impl Question for ListenerOf {
 }
 
 pub(super) async fn explain(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<WayRequest>,
+    Call(context, actor, request): Call<WayRequest>,
 ) -> Answer<Gathered<MessageWay>> {
-    let Json(request) = body?;
     check_topic("topic", Some(&request.topic))?;
     let (qos, limit) = (qos(request.qos)?, limit(request.limit)?);
     let bytes = request.payload_base64.as_deref().map_or(Ok(SOME_PAYLOAD.into()), payload)?;

@@ -2,8 +2,7 @@
 
 use std::cmp::Reverse;
 
-use axum::extract::State;
-use axum::{Extension, Json};
+use axum::Json;
 use broker_admin_api::{Gathered, Listing, SharedGroup, SharedGroupMember, SharedGroupQuery};
 use broker_core::survey::{HeldSubscription, SubscriptionVisitor};
 use broker_core::topic::{TopicFilter, is_shared};
@@ -17,7 +16,7 @@ use super::subscriptions::{Brokers, text_bytes};
 use super::{AdminContext, Refusal};
 use crate::paging::limit;
 use crate::peers::{Question, everywhere};
-use crate::route::{Answer, Body};
+use crate::route::{Answer, Call};
 use crate::workers::scan;
 
 /// Most members that a group names, and most bytes of their names.
@@ -115,11 +114,8 @@ impl Question for List {
 }
 
 pub(super) async fn list(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<SharedGroupQuery>,
+    Call(context, actor, query): Call<SharedGroupQuery>,
 ) -> Answer<Gathered<Listing<SharedGroup>>> {
-    let Json(query) = body?;
     let (limit, store) = (limit(query.limit)?, context.meta.state());
     let mut search = Search::new(&context, &query, limit);
     let durable = spawn_blocking(move || {

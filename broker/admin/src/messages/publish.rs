@@ -1,30 +1,25 @@
 //! Publishes an operator's message through the log, as a rule does.
 
-use axum::extract::State;
-use axum::{Extension, Json};
+use axum::Json;
 use broker_admin_api::{PublishAnswer, PublishRequest, Reason};
 use broker_core::codec::UserProperties;
 use broker_core::codec::packet::{Publish, PublishProperties};
 use broker_core::engine::Obstacle;
 use broker_core::feed::{Accepted, FeedError, Publication, Stamp};
 use broker_core::router::Message;
-use broker_records::Actor;
 use broker_records::audit::cut;
 
 use super::content::{check_topic, packet, payload, qos};
 use super::{AdminContext, Refusal, audit, invalid};
-use crate::route::{Answer, Body};
+use crate::route::{Answer, Call};
 use crate::workers::{any_worker, command};
 
 /// The Client Identifier that rules see.
 const PUBLISHER: &str = "$console";
 
 pub(super) async fn publish(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<PublishRequest>,
+    Call(context, actor, request): Call<PublishRequest>,
 ) -> Answer<PublishAnswer> {
-    let Json(request) = body?;
     let message = admit(&context, request).await?;
     // Rules may use a reserve of the disk, because they drain their queues.
     if context.meta.state().is_disk_low() {

@@ -1,7 +1,6 @@
 //! Retained messages. Every broker has all of them.
 
-use axum::extract::State;
-use axum::{Extension, Json};
+use axum::Json;
 use broker_admin_api::{
     EntryDeleted, Listing, MessageContent, MessageSummary, RetainedQuery, RetainedRequest,
 };
@@ -10,14 +9,13 @@ use broker_core::cluster_state::{Command, Feature, RetainedStore};
 use broker_core::retained::RetainedChange;
 use broker_core::topic::matches;
 use broker_process::blocking::spawn_blocking;
-use broker_records::Actor;
 use broker_records::audit::cut;
 
+use super::audit;
 use super::content::{check_filter, content, is_found, summary};
 use super::page::{Page, Row};
-use super::{AdminContext, audit};
 use crate::paging::limit;
-use crate::route::{Answer, Body};
+use crate::route::{Answer, Call};
 
 impl Row for MessageSummary {
     type Key = String;
@@ -32,10 +30,8 @@ impl Row for MessageSummary {
 }
 
 pub(super) async fn list(
-    State(context): State<AdminContext>,
-    body: Body<RetainedQuery>,
+    Call(context, _, query): Call<RetainedQuery>,
 ) -> Answer<Listing<MessageSummary>> {
-    let Json(query) = body?;
     check_filter(query.filter.as_deref())?;
     let (limit, store) = (limit(query.limit)?, context.meta.retained());
     Ok(Json(spawn_blocking(move || search(&store, query, limit)).await?))
@@ -59,11 +55,9 @@ fn search(store: &RetainedStore, query: RetainedQuery, limit: usize) -> Listing<
 }
 
 pub(super) async fn read(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<RetainedRequest>,
+    Call(context, actor, body): Call<RetainedRequest>,
 ) -> Answer<Option<MessageContent>> {
-    let Json(RetainedRequest { topic }) = body?;
+    let RetainedRequest { topic } = body;
     let message = context.meta.retained().message(&topic);
     let Some(message) = message.filter(|message| message.expires_at() > Clock::start().now())
     else {
@@ -75,11 +69,9 @@ pub(super) async fn read(
 
 /// Subscribers get nothing, unlike with an empty retained message.
 pub(super) async fn delete(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<RetainedRequest>,
+    Call(context, actor, body): Call<RetainedRequest>,
 ) -> Answer<EntryDeleted> {
-    let Json(RetainedRequest { topic }) = body?;
+    let RetainedRequest { topic } = body;
     let deleted = context.meta.retained().message(&topic).is_some();
     if deleted {
         audit(&actor, format!("deleted the retained message of {}", cut(&topic)));

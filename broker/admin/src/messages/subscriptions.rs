@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use axum::extract::State;
-use axum::{Extension, Json};
+use axum::Json;
 use broker_admin_api::{
     EntryDeleted, Gathered, Listing, Reason, SubscriberSummary, SubscriptionDetail,
     SubscriptionKey, SubscriptionQuery, SubscriptionSummary,
@@ -23,7 +22,7 @@ use super::page::{Page, Row};
 use super::{AdminContext, Refusal, audit, check_removals, commit};
 use crate::paging::limit;
 use crate::peers::{Question, everywhere};
-use crate::route::{Answer, Body};
+use crate::route::{Answer, Call};
 use crate::workers::{command, scan};
 
 /// The pause between two looks at whether an engine's proposal is applied, and their number.
@@ -132,11 +131,8 @@ impl Question for List {
 }
 
 pub(super) async fn list(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<SubscriptionQuery>,
+    Call(context, actor, query): Call<SubscriptionQuery>,
 ) -> Answer<Gathered<Listing<SubscriptionSummary>>> {
-    let Json(query) = body?;
     check_topic("topic", query.topic.as_deref())?;
     let (limit, store) = (limit(query.limit)?, context.meta.state());
     let first = query.after.as_ref().map(|after| after.client_id.clone()).unwrap_or_default();
@@ -175,11 +171,8 @@ impl Question for Delete {
 /// The engine of a connected client ends the Subscription itself: its router has a copy, and it alone
 /// knows which messages of a group are sent already.
 pub(super) async fn delete(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<SubscriptionKey>,
+    Call(context, actor, key): Call<SubscriptionKey>,
 ) -> Answer<EntryDeleted> {
-    let Json(key) = body?;
     let (client_id, filter, store) = (&*key.client_id, &*key.filter, context.meta.state());
     let parts = everywhere(&context, &actor, Delete(key.clone())).await?;
     let deleted = parts.given.values().any(|deleted| *deleted);

@@ -4,10 +4,7 @@ use std::collections::HashMap;
 
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::{Bucket, Histogram, Metric, MetricFamily, MetricType};
-use prometheus::{
-    CounterVec, GaugeVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry,
-    TextEncoder,
-};
+use prometheus::{CounterVec, GaugeVec, IntCounter, IntGauge, Opts, Registry, TextEncoder};
 
 use broker_process::latency::{BOUNDS_MICROS, LatencyCounts};
 
@@ -76,23 +73,7 @@ impl Page {
         labels: [&str; N],
         values: impl Iterator<Item = ([&'a str; N], u64)>,
     ) -> Written {
-        let options = Opts::new(format!("{PREFIX}{name}"), help);
-        match kind {
-            Kind::Counter => {
-                let family = IntCounterVec::new(options, &labels)?;
-                for (value, number) in values {
-                    family.get_metric_with_label_values(&value)?.inc_by(number);
-                }
-                self.add(family)
-            }
-            Kind::Gauge => {
-                let family = IntGaugeVec::new(options, &labels)?;
-                for (value, number) in values {
-                    family.get_metric_with_label_values(&value)?.set(signed(number));
-                }
-                self.add(family)
-            }
-        }
+        self.real(kind, name, help, labels, values.map(|(at, number)| (at, signed(number) as f64)))
     }
 
     /// The same for numbers with a fraction, or for gauges below zero.

@@ -3,7 +3,6 @@
 use std::sync::Mutex;
 use std::time::Instant;
 
-use axum::extract::State;
 use axum::{Extension, Json};
 use broker_admin_api::AdminRole::{Administrator, Viewer};
 use broker_admin_api::{
@@ -20,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use super::peers::{Question, Served, everywhere};
 use super::refusal::Refusal;
-use super::route::{Answer, Body, Route, get, post};
+use super::route::{Answer, Call, Route, get, post};
 use super::{AdminContext, status};
 use crate::history::{Row, since_1970};
 
@@ -89,7 +88,7 @@ impl Question for Reports {
 }
 
 async fn overview(
-    State(context): State<AdminContext>,
+    context: AdminContext,
     Extension(actor): Extension<Actor>,
 ) -> Answer<Gathered<Overview>> {
     let parts = everywhere(&context, &actor, Reports).await?;
@@ -145,11 +144,8 @@ fn load(Report { status, numbers, has_rates, .. }: &Report) -> BrokerLoad {
 }
 
 /// A report changes nothing that lasts, and comes every few minutes, so it is not audited.
-async fn diagnose(
-    State(context): State<AdminContext>,
-    body: Body<DiagnosisReport>,
-) -> Answer<ReceivedDiagnosis> {
-    let Json(DiagnosisReport { mut findings }) = body?;
+async fn diagnose(Call(context, _, body): Call<DiagnosisReport>) -> Answer<ReceivedDiagnosis> {
+    let DiagnosisReport { mut findings } = body;
     findings.truncate(DiagnosisReport::FINDINGS_MAX);
     for OperatorFinding { object, message, next_step } in &mut findings {
         for text in [object, message].into_iter().chain(next_step) {

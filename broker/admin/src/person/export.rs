@@ -2,16 +2,14 @@
 
 use std::time::Instant;
 
-use axum::extract::State;
-use axum::{Extension, Json};
+use axum::Json;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use broker_admin_api::{MessagePlace, PersonCursor, PersonMessage, PersonMessages, PersonRequest};
 use broker_core::router::Message;
-use broker_records::Actor;
 use broker_records::audit::{Note, cut};
 
-use super::{AdminContext, Answer, Body, checked, search};
+use super::{Answer, Call, checked, search};
 
 /// Bytes of a page with several messages, and of a payload shown as text. JSON may need six times
 /// as many, and callers read 16 MiB.
@@ -22,9 +20,7 @@ const CONTENT_BYTES_MAX: usize = 8 << 20;
 const KEY_BYTES: usize = 100;
 
 pub(crate) async fn export(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<PersonRequest>,
+    Call(context, actor, body): Call<PersonRequest>,
 ) -> Answer<PersonMessages> {
     let (request, started) = (checked(&context, body)?, Instant::now());
     let mut page = PersonMessages { messages: Vec::new(), next: Some(search::start(&request)) };

@@ -4,28 +4,23 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use axum::extract::State;
-use axum::{Extension, Json};
+use axum::Json;
 use broker_admin_api::{Forgotten, PersonCursor, PersonRequest, PersonStep};
 use broker_core::cluster_state::Command;
 use broker_core::retained::RetainedChange;
 use broker_core::state::{Operation, OperationOutcome};
 use broker_policy::{Edit, Policy, RecordKey};
 use broker_process::blocking::spawn_blocking;
+use broker_records::Owner;
 use broker_records::audit::{Erasure, Note, cut};
-use broker_records::{Actor, Owner};
 use futures::future::try_join_all;
 
-use super::{AdminContext, Answer, Body, Refusal, checked, search};
+use super::{AdminContext, Answer, Call, Refusal, checked, search};
 use crate::workers::command;
 use broker_cluster::threads::Clock;
 use broker_services::audit;
 
-pub(crate) async fn forget(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<PersonRequest>,
-) -> Answer<Forgotten> {
+pub(crate) async fn forget(Call(context, actor, body): Call<PersonRequest>) -> Answer<Forgotten> {
     let (request, started) = (checked(&context, body)?, Instant::now());
     let name = &request.username;
     let (shown, broker) = (cut(name), context.links.name());

@@ -11,7 +11,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use axum::Json;
-use axum::extract::State;
 use broker_admin_api::AdminRole::Administrator;
 use broker_admin_api::{
     ClientDetail, ClientList, ClientQuery, Person, PersonRecord, PersonRequest, Reason, path,
@@ -28,7 +27,7 @@ use super::AdminContext;
 use super::audit::audited_records;
 use super::clients::list_of;
 use super::refusal::Refusal;
-use super::route::{Answer, Body, Route, post};
+use super::route::{Answer, Call, Route, post};
 use crate::workers::inspect;
 use broker_cluster::records::facts_of;
 
@@ -43,7 +42,7 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-async fn find(State(context): State<AdminContext>, body: Body<PersonRequest>) -> Answer<Person> {
+async fn find(Call(context, _, body): Call<PersonRequest>) -> Answer<Person> {
     let request = checked(&context, body)?;
     let policy = context.records.fresh().await?;
     let mut sessions = sessions_in_memory(&context, &request).await?;
@@ -98,11 +97,7 @@ async fn look_up(context: &AdminContext, name: &str) -> (Option<String>, Option<
     }
 }
 
-fn checked(
-    context: &AdminContext,
-    body: Body<PersonRequest>,
-) -> Result<Arc<PersonRequest>, Refusal> {
-    let Json(request) = body?;
+fn checked(context: &AdminContext, request: PersonRequest) -> Result<Arc<PersonRequest>, Refusal> {
     let invalid = |message: String| Refusal::new(Reason::InvalidField, message);
     let name = &request.username;
     if name.is_empty() || name.len() > u16::MAX.into() || name.contains('\0') {

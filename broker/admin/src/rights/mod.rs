@@ -10,8 +10,7 @@ mod schema_manifest;
 mod spec;
 mod view;
 
-use axum::extract::State;
-use axum::{Extension, Json};
+use axum::Json;
 use broker_admin_api::AdminRole::{Administrator, Viewer};
 use broker_admin_api::{
     GroupEdit, PasswordEdit, Reason, RightsChanged, RightsList, RightsName, RightsQuery,
@@ -24,7 +23,7 @@ use tokio::runtime::Handle;
 
 use super::AdminContext;
 use super::refusal::Refusal;
-use super::route::{Answer, Body, Route, post};
+use super::route::{Answer, Call, Route, post};
 use change::{Change, Wish};
 
 pub use view::{FileTerms, RightsFiles};
@@ -44,22 +43,17 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-async fn list(State(context): State<AdminContext>, body: Body<RightsQuery>) -> Answer<RightsList> {
-    let Json(query) = body?;
+async fn list(Call(context, _, query): Call<RightsQuery>) -> Answer<RightsList> {
     with_view(&context, move |view| view.list(&query)).await.map(Json)
 }
 
-async fn read(State(context): State<AdminContext>, body: Body<RightsName>) -> Answer<RightsRecord> {
-    let Json(RightsName { kind, name }) = body?;
+async fn read(Call(context, _, body): Call<RightsName>) -> Answer<RightsRecord> {
+    let RightsName { kind, name } = body;
     with_view(&context, move |view| view.read(&spec::key(kind, &name))).await.map(Json)
 }
 
-async fn put_user(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<UserEdit>,
-) -> Answer<RightsChanged> {
-    let Json(UserEdit { user, password, version }) = body?;
+async fn put_user(Call(context, actor, body): Call<UserEdit>) -> Answer<RightsChanged> {
+    let UserEdit { user, password, version } = body;
     let password = match password {
         PasswordEdit::Keep => None,
         PasswordEdit::Remove => Some(None),
@@ -79,30 +73,18 @@ fn hash(password: &str) -> Result<PasswordHash, Refusal> {
     Ok(broker_control::hash_password(password, &salt.expose()))
 }
 
-async fn put_group(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<GroupEdit>,
-) -> Answer<RightsChanged> {
-    let Json(GroupEdit { group, version }) = body?;
+async fn put_group(Call(context, actor, body): Call<GroupEdit>) -> Answer<RightsChanged> {
+    let GroupEdit { group, version } = body;
     commit(context, actor, Change { wish: Wish::Group(group), version }).await
 }
 
-async fn put_role(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<RoleEdit>,
-) -> Answer<RightsChanged> {
-    let Json(RoleEdit { role, version }) = body?;
+async fn put_role(Call(context, actor, body): Call<RoleEdit>) -> Answer<RightsChanged> {
+    let RoleEdit { role, version } = body;
     commit(context, actor, Change { wish: Wish::Role(role), version }).await
 }
 
-async fn remove(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<RightsName>,
-) -> Answer<RightsChanged> {
-    let Json(RightsName { kind, name }) = body?;
+async fn remove(Call(context, actor, body): Call<RightsName>) -> Answer<RightsChanged> {
+    let RightsName { kind, name } = body;
     let wish = Wish::Removal(spec::key(kind, &name));
     commit(context, actor, Change { wish, version: None }).await
 }

@@ -3,7 +3,6 @@
 mod describe;
 mod trial;
 
-use axum::extract::State;
 use axum::{Extension, Json};
 use broker_admin_api::AdminRole::{Administrator, Operator, Viewer};
 use broker_admin_api::{
@@ -22,7 +21,7 @@ use super::AdminContext;
 use super::peers::{Question, Served, everywhere};
 use super::refusal::Refusal;
 use super::rights::with_view;
-use super::route::{Answer, Body, Route, get, post};
+use super::route::{Answer, Call, Route, get, post};
 use super::rule_trial::in_turn;
 use describe::Reports;
 
@@ -61,7 +60,7 @@ impl Question for Statuses {
 }
 
 async fn list(
-    State(context): State<AdminContext>,
+    context: AdminContext,
     Extension(actor): Extension<Actor>,
 ) -> Answer<Gathered<SchemaList>> {
     let parts = everywhere(&context, &actor, Statuses { only: None }).await?;
@@ -70,12 +69,8 @@ async fn list(
     Ok(Json(Gathered { answer: with_view(&context, join).await?, silent }))
 }
 
-async fn read(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<NameRequest>,
-) -> Answer<Gathered<SchemaDetail>> {
-    let Json(NameRequest { name }) = body?;
+async fn read(Call(context, actor, body): Call<NameRequest>) -> Answer<Gathered<SchemaDetail>> {
+    let NameRequest { name } = body;
     known(&context, &name)?;
     let parts = everywhere(&context, &actor, Statuses { only: Some(name.clone()) }).await?;
     let (given, silent) = (parts.given, parts.silent);
@@ -83,7 +78,7 @@ async fn read(
     Ok(Json(Gathered { answer: with_view(&context, join).await?, silent }))
 }
 
-async fn asyncapi(State(context): State<AdminContext>) -> Answer<Value> {
+async fn asyncapi(context: AdminContext) -> Answer<Value> {
     let (schemas, cluster) = (context.kinds.schemas.current(), context.config.cluster.as_ref());
     let title = cluster.map_or(context.links.name(), |cluster| &cluster.name).to_owned();
     let write = move || {
@@ -93,12 +88,7 @@ async fn asyncapi(State(context): State<AdminContext>) -> Answer<Value> {
     in_turn(write).await.map(Json)
 }
 
-async fn flagged(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<FlaggedRequest>,
-) -> Answer<FlaggedList> {
-    let Json(request) = body?;
+async fn flagged(Call(context, actor, request): Call<FlaggedRequest>) -> Answer<FlaggedList> {
     known(&context, &request.name)?;
     let list = context.kinds.integrations.flagged(&request).await.map_err(unavailable)?;
     let detail = format!("read the flagged messages of the schema {}", request.name);
@@ -106,12 +96,7 @@ async fn flagged(
     Ok(Json(list))
 }
 
-async fn discard(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<FlaggedRequest>,
-) -> Answer<DeadLettersTaken> {
-    let Json(request) = body?;
+async fn discard(Call(context, actor, request): Call<FlaggedRequest>) -> Answer<DeadLettersTaken> {
     known(&context, &request.name)?;
     // The task goes on if the caller hangs up, so the audit has every discard.
     let task = tokio::spawn(async move {

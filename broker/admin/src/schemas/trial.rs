@@ -1,12 +1,11 @@
 //! Tries a draft, infers a schema and decodes a payload. They take turns with the trials of rules.
 
 use axum::Json;
-use axum::extract::State;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use broker_admin_api::{
-    DecodeRequest, Decoded, InferRequest, Inferred, Reason, RuleSample, SchemaFormat,
-    SchemaMistake, SchemaTestRequest, SchemaTestResult,
+    DecodeRequest, Decoded, InferRequest, Inferred, RuleSample, SchemaFormat, SchemaMistake,
+    SchemaTestRequest, SchemaTestResult,
 };
 use broker_config::SchemaSpec;
 use broker_schema::dry_run::{next_version, try_draft};
@@ -14,10 +13,10 @@ use broker_schema::{Mistake, format_name};
 use broker_sql::Meter;
 
 use super::missing;
-use crate::AdminContext;
+use crate::console::invalid;
 use crate::refusal::Refusal;
 use crate::rights::with_view;
-use crate::route::{Answer, Body};
+use crate::route::{Answer, Body, Call};
 use crate::rule_trial::in_turn;
 
 const MESSAGES_MAX: usize = 100;
@@ -28,10 +27,9 @@ const NEW_NAME: &str = "new-schema";
 type Samples = Vec<(String, Vec<u8>)>;
 
 pub(super) async fn test(
-    State(context): State<AdminContext>,
-    body: Body<SchemaTestRequest>,
+    Call(context, _, body): Call<SchemaTestRequest>,
 ) -> Answer<SchemaTestResult> {
-    let Json(SchemaTestRequest { name, topics, definition, messages }) = body?;
+    let SchemaTestRequest { name, topics, definition, messages } = body;
     let (samples, schemas) = (samples(messages)?, context.kinds.schemas.current());
     let before = name.map(|name| schemas.get(&name).cloned().ok_or_else(|| missing(&name)));
     let before = before.transpose()?;
@@ -62,11 +60,8 @@ pub(super) async fn infer(body: Body<InferRequest>) -> Answer<Inferred> {
     inferred.map(Json).ok_or_else(|| invalid("send at least one message of JSON or Sparkplug B"))
 }
 
-pub(super) async fn decode(
-    State(context): State<AdminContext>,
-    body: Body<DecodeRequest>,
-) -> Answer<Option<Decoded>> {
-    let Json(DecodeRequest { topic, payload_base64 }) = body?;
+pub(super) async fn decode(Call(context, _, body): Call<DecodeRequest>) -> Answer<Option<Decoded>> {
+    let DecodeRequest { topic, payload_base64 } = body;
     let (payload, schemas) = (payload(&payload_base64)?, context.kinds.schemas.current());
     let read = move || {
         let Ok(read) = schemas.decode(&topic, &payload) else {
@@ -94,8 +89,4 @@ fn samples(messages: Vec<RuleSample>) -> Result<Samples, Refusal> {
 
 fn payload(base64: &str) -> Result<Vec<u8>, Refusal> {
     STANDARD.decode(base64).map_err(|why| invalid(format!("payload_base64 is not Base64: {why}")))
-}
-
-fn invalid(why: impl ToString) -> Refusal {
-    Refusal::new(Reason::InvalidField, why.to_string())
 }

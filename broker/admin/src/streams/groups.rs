@@ -1,26 +1,22 @@
 //! Rewinds and deletes the groups of a stream.
 
-use axum::extract::State;
-use axum::{Extension, Json};
+use axum::Json;
 use broker_admin_api::{
     EntryDeleted, Reason, StreamGroupRequest, StreamGroupStatus, StreamRewindRequest,
 };
 use broker_core::state::{Operation, ReadingOperation};
-use broker_records::Actor;
 use broker_records::audit::cut;
 
 use super::scan::Scan;
 use crate::AdminContext;
 use crate::messages::{audit, commit};
 use crate::refusal::Refusal;
-use crate::route::{Answer, Body};
+use crate::route::{Answer, Call};
 
 pub(super) async fn rewind(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<StreamRewindRequest>,
+    Call(context, actor, body): Call<StreamRewindRequest>,
 ) -> Answer<StreamGroupStatus> {
-    let Json(StreamRewindRequest { name, group, start }) = body?;
+    let StreamRewindRequest { name, group, start } = body;
     let scan = Scan::of(&context, &name, None)?;
     let (ids, end) = (scan.range(Some(&start), None)?, scan.stats.bounds.end);
     find(&context, &name, &group)?;
@@ -35,11 +31,9 @@ pub(super) async fn rewind(
 }
 
 pub(super) async fn delete(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<StreamGroupRequest>,
+    Call(context, actor, body): Call<StreamGroupRequest>,
 ) -> Answer<EntryDeleted> {
-    let Json(StreamGroupRequest { name, group }) = body?;
+    let StreamGroupRequest { name, group } = body;
     let Ok(status) = find(&context, &name, &group) else {
         return Ok(Json(EntryDeleted { deleted: false }));
     };

@@ -6,7 +6,6 @@ mod scan;
 mod series;
 
 use axum::Json;
-use axum::extract::State;
 use broker_admin_api::AdminRole::{Administrator, Operator, Viewer};
 use broker_admin_api::{StreamList, path};
 
@@ -25,6 +24,6 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-async fn list(State(context): State<AdminContext>) -> Json<StreamList> {
+async fn list(context: AdminContext) -> Json<StreamList> {
     Json(StreamList { streams: context.kinds.integrations.stream_status() })
 }

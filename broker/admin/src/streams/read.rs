@@ -2,18 +2,16 @@
 
 use std::time::{Duration, Instant};
 
-use axum::extract::State;
-use axum::{Extension, Json};
+use axum::Json;
 use broker_admin_api::{AdminRole, Payload, StreamMessage, StreamPage, StreamQuery};
 use broker_core::feed::Stamp;
 use broker_core::state::streams::Item;
 
 use super::scan::Scan;
-use crate::AdminContext;
 use crate::caller::Caller;
 use crate::messages::content::{summary, user_properties};
 use crate::paging::limit;
-use crate::route::{Answer, Body};
+use crate::route::{Answer, Call};
 
 /// A page ends with the message that reaches this size.
 const PAGE_BYTES: usize = 4 << 20;
@@ -21,11 +19,8 @@ const PAGE_BYTES: usize = 4 << 20;
 const SEARCH_TIME: Duration = Duration::from_secs(2);
 
 pub(super) async fn read(
-    State(context): State<AdminContext>,
-    Extension(caller): Extension<Caller>,
-    body: Body<StreamQuery>,
+    Call(context, caller, query): Call<StreamQuery, Caller>,
 ) -> Answer<StreamPage> {
-    let Json(query) = body?;
     let (limit, scan) = (limit(query.limit)?, Scan::of(&context, &query.name, query.filter)?);
     let ids = scan.range(query.start.as_deref(), query.end.as_deref())?;
     let may_look = caller.role > AdminRole::Viewer;

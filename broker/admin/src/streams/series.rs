@@ -6,20 +6,17 @@
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use axum::extract::State;
-use axum::{Extension, Json};
+use axum::Json;
 use broker_admin_api::{StreamPoint, StreamSeries, StreamSeriesQuery};
 use broker_core::state::streams::Item;
-use broker_records::Actor;
 use broker_sql::{Context, Query};
 use serde::Deserialize;
 
 use super::scan::Scan;
-use crate::AdminContext;
 use crate::console::invalid;
 use crate::paging::limit;
 use crate::refusal::Refusal;
-use crate::route::{Answer, Body};
+use crate::route::{Answer, Call};
 use crate::rule_trial::with_rule;
 use broker_kinds::integrations::with_sql_message;
 
@@ -29,11 +26,8 @@ const TIME: Duration = Duration::from_secs(3);
 const OVERTIME: Duration = Duration::from_secs(2);
 
 pub(super) async fn series(
-    State(context): State<AdminContext>,
-    Extension(actor): Extension<Actor>,
-    body: Body<StreamSeriesQuery>,
+    Call(context, actor, query): Call<StreamSeriesQuery>,
 ) -> Answer<StreamSeries> {
-    let Json(query) = body?;
     let (limit, scan) = (limit(query.limit)?, Scan::of(&context, &query.name, query.filter)?);
     let ids = scan.range(query.start.as_deref(), query.end.as_deref())?;
     let ids = ids.start.max(scan.stats.oldest_id.unwrap_or(ids.end))..ids.end;

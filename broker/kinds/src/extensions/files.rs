@@ -13,7 +13,7 @@ use broker_extension::{ExtensionRecord, MODULE_BYTES_MAX, ModuleFacts, rehearse}
 const SECRET_BYTES_MAX: usize = 1 << 20;
 
 /// The start of a file: one byte more than `max` if it is too long.
-fn bytes_of(path: &Path, max: usize) -> Result<Vec<u8>, String> {
+pub fn bytes_of(path: &Path, max: usize) -> Result<Vec<u8>, String> {
     let read = || {
         // Opening a pipe would wait for its writer.
         if !path.metadata()?.is_file() {
