@@ -111,7 +111,7 @@ impl<K: Declared> AnyCache for Cache<K> {
             let metadata = object.meta();
             metadata.namespace.as_ref() == Some(&key.namespace)
                 && metadata.deletion_timestamp.is_none()
-                && object.cluster() == key.name
+                && object.inputs().cluster == key.name
         });
         here.iter().map(|object| object.share()).collect()
     }
