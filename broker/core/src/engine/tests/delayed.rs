@@ -178,7 +178,7 @@ fn without_room_for_any_the_topics_are_like_others_and_a_will_is_not_delayed_so(
 fn a_deny_on_the_delayed_prefix_refuses_only_the_delay() {
     let rules = [(AclType::PublishClientSend, "$delayed/5/a", false)];
     let mut rig = Rig::with(config(), policy(&["ann"], &rules));
-    let from = rig.connect(Connect { username: Some("ann"), ..connect("from") });
+    let from = rig.connect(Connect { user_name: Some("ann"), ..connect("from") });
     let topics = ["$delayed/5/a", "$delayed/05/a", "$delayed/5/b", "a"];
     let is_denied = |topic| send(&mut rig, from, topic)[0].contains("0x87");
     assert_eq!(topics.map(is_denied), [true, true, false, false]);
