@@ -29,7 +29,7 @@ pub(crate) use topic_alias::TopicAliases;
 
 use crate::codec::ReasonCode;
 use crate::router::Message;
-use crate::session::{Session, SessionSlot};
+use crate::session::{Session, SessionSlot, Sessions};
 use crate::slots::{RollingSums, Slots};
 use crate::tap::Taps;
 use crate::types::{ClientId, ConnectionId, Millis, ProtocolVersion};
@@ -69,6 +69,8 @@ pub(crate) struct Identity {
     pub(crate) username: Option<Arc<str>>,
     pub(crate) proof: AuthProof,
 }
+
+type Client<'a> = (&'a ClientId, Option<&'a Identity>);
 
 /// A Will Message. Spec: MQTT 5.0 section 3.1.2.5.
 #[derive(Debug, Clone, PartialEq)]
@@ -235,6 +237,16 @@ impl Connection {
         self.output.len() + self.held_bytes as usize
     }
 
+    /// The client ID once CONNECT has arrived, and the identity once the client is authenticated.
+    #[inline]
+    pub(crate) fn client<'a>(&'a self, sessions: &'a Sessions) -> Option<Client<'a>> {
+        // A durable session takes the identity out of the pending CONNECT before CONNACK is sent.
+        match self.session.and_then(|slot| sessions.get(slot)) {
+            Some(session) => Some((&session.client_id, Some(&session.identity))),
+            None => self.stage.pending().map(|it| (&it.client_id, it.identity.as_ref())),
+        }
+    }
+
     pub(crate) const fn is_open(&self) -> bool {
         matches!(self.stage, Stage::Open)
     }
@@ -327,6 +339,8 @@ impl Connections {
         self.slots.get(slot as usize)
     }
 
+    /// The session's connection, if its client is connected.
+    #[inline]
     pub(crate) fn of(&self, session: &Session) -> Option<&Connection> {
         self.at(session.connection?)
     }

@@ -71,13 +71,7 @@ impl Engine {
         if !listeners.is_empty() && !listeners.iter().any(|it| it.takes_payload(publish.payload)) {
             return Err(Obstacle::PayloadTooLarge);
         }
-        let (seconds, max) = (
-            &mut publish.properties.message_expiry_seconds,
-            self.config.mqtt.message_expiry_max_seconds,
-        );
-        if max != 0 {
-            *seconds = Some(seconds.map_or(max, |seconds| seconds.min(max)));
-        }
+        self.cap_expiry(&mut publish);
         let expires_at = match publish.retain {
             true => self.outputs().retained_expiry(now, &publish),
             false => expiry(now, &publish),
@@ -117,7 +111,7 @@ impl Engine {
         let Some(session) = self.sessions.get_mut(slot) else { return };
         self.durable.drop_will(session);
         let lives_here = session.durable.is_none() && session.given_away().is_none();
-        if let Some(connection) = session.connection.and_then(|at| self.connections.at(at)) {
+        if let Some(connection) = self.connections.of(session) {
             self.close(now, connection.id, Some(Fault::Administrator), WillFate::Dropped);
         }
         if lives_here {

@@ -56,12 +56,7 @@ impl Engine {
 
     fn ban_of(&self, now: Millis, slot: ConnectionSlot) -> Option<(ConnectionId, Fault)> {
         let connection = self.connections.at(slot)?;
-        // A durable session takes the identity from the CONNECT before CONNACK leaves.
-        let identity = match connection.session {
-            Some(session) => Some(&self.sessions.get(session)?.identity),
-            None => connection.stage.pending()?.identity.as_ref(),
-        };
-        let id = connection.id;
-        Some((id, self.check_bans(now, id, self.inspect().client_id_of(id)?, identity).err()?))
+        let (client_id, identity) = connection.client(&self.sessions)?;
+        Some((connection.id, self.check_bans(now, connection.id, client_id, identity).err()?))
     }
 }

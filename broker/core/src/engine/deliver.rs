@@ -114,8 +114,7 @@ impl Deliveries<'_> {
             }
             qos = QoS::AtMostOnce;
         }
-        let connection = session.connection.and_then(|slot| self.connections.at(slot));
-        let Some(connection) = connection.filter(|connection| connection.is_open()) else {
+        let Some(connection) = self.connections.of(session).filter(|it| it.is_open()) else {
             if qos != QoS::AtMostOnce {
                 let delivery = outgoing.delivery(qos, retain, ids);
                 self.enqueue(now, target.session, outgoing.publish, delivery);

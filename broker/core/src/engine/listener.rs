@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use broker_config::{ListenerMqtt, ProtocolVersion as Configured};
 
 use super::delayed;
-use super::{Engine, EngineConfig, Profile};
+use super::{EngineConfig, Profile};
 use crate::codec::ReasonCode;
 use crate::codec::packet::{Connect, Publish};
 use crate::connection::{ConnectionSlot, Connections};
@@ -99,13 +99,6 @@ impl EngineConfig {
     /// What the clients of a listener may use.
     pub(super) fn options(&self, listener: u8) -> &ListenerMqtt {
         self.listeners.get(usize::from(listener)).unwrap_or(&ALL)
-    }
-}
-
-impl Engine {
-    /// What the clients here may use.
-    pub(super) const fn listeners(&self) -> Listeners<'_> {
-        Listeners { config: &self.config, connections: &self.connections, sessions: &self.sessions }
     }
 }
 

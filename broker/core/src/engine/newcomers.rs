@@ -288,7 +288,7 @@ impl Deliveries<'_> {
     pub(super) fn note_live(&mut self, target: &Target, publish: &Publish<'_>) {
         let Some(session) = self.sessions.get_mut(target.session) else { return };
         let Some(new) = &mut session.new_subscriptions else { return };
-        let connection = session.connection.and_then(|slot| self.connections.at(slot));
+        let connection = self.connections.of(session);
         // QoS 0 reaches open connections only.
         if connection.is_some_and(|connection| connection.is_open())
             || publish.qos.min(target.qos) != QoS::AtMostOnce

@@ -33,22 +33,6 @@ pub(super) struct Deliveries<'a> {
     pub(super) durable: &'a mut DurablePart,
 }
 
-impl Deliveries<'_> {
-    pub(super) fn outputs(&mut self) -> Outputs<'_> {
-        Outputs {
-            config: self.config,
-            connections: self.connections,
-            sessions: self.sessions,
-            counters: self.counters,
-            frames: self.frames,
-        }
-    }
-
-    pub(super) const fn listeners(&self) -> Listeners<'_> {
-        Listeners { config: self.config, connections: self.connections, sessions: self.sessions }
-    }
-}
-
 /// Keeps the session table and the router in step when sessions or Subscriptions change.
 pub(super) struct Registry<'a> {
     pub(super) sessions: &'a mut Sessions,
@@ -70,24 +54,6 @@ pub(super) struct Sharing<'a> {
     pub(super) durable: &'a mut DurablePart,
 }
 
-impl Sharing<'_> {
-    pub(super) fn deliveries(&mut self) -> Deliveries<'_> {
-        Deliveries {
-            config: self.config,
-            connections: self.connections,
-            sessions: self.sessions,
-            counters: self.counters,
-            frames: self.frames,
-            effects: self.effects,
-            durable: self.durable,
-        }
-    }
-
-    pub(super) fn registry(&mut self) -> Registry<'_> {
-        Registry { sessions: self.sessions, counters: self.counters, router: self.router }
-    }
-}
-
 /// Proposes changes to the replicated state, and sends its messages to clients.
 pub(super) struct Proposals<'a> {
     pub(super) config: &'a EngineConfig,
@@ -102,96 +68,39 @@ pub(super) struct Proposals<'a> {
     pub(super) readers: &'a mut Readers,
 }
 
-impl Proposals<'_> {
-    pub(super) fn outputs(&mut self) -> Outputs<'_> {
-        Outputs {
-            config: self.config,
-            connections: self.connections,
-            sessions: self.sessions,
-            counters: self.counters,
-            frames: self.frames,
+/// Defines the method that borrows a view from each listed owner: the engine, or a wider view.
+macro_rules! view {
+    ($method:ident for $($owner:ty),+ => $view:ident $fields:tt) => {
+        $(impl $owner { view!($method, $view $fields); })+
+    };
+    ($method:ident, $view:ident { $($read:ident),+ }) => {
+        pub(super) const fn $method(&self) -> $view<'_> {
+            $view { $($read: &self.$read),+ }
         }
-    }
-
-    pub(super) fn deliveries(&mut self) -> Deliveries<'_> {
-        Deliveries {
-            config: self.config,
-            connections: self.connections,
-            sessions: self.sessions,
-            counters: self.counters,
-            frames: self.frames,
-            effects: self.effects,
-            durable: self.durable,
+    };
+    ($method:ident, $view:ident { $($read:ident),*; mut $($written:ident),+ }) => {
+        pub(super) const fn $method(&mut self) -> $view<'_> {
+            $view { $($read: &self.$read,)* $($written: &mut self.$written),+ }
         }
-    }
-
-    pub(super) fn registry(&mut self) -> Registry<'_> {
-        Registry { sessions: self.sessions, counters: self.counters, router: self.router }
-    }
-
-    pub(super) const fn listeners(&self) -> Listeners<'_> {
-        Listeners { config: self.config, connections: self.connections, sessions: self.sessions }
-    }
+    };
 }
 
-impl Engine {
-    pub(super) fn proposals(&mut self) -> Proposals<'_> {
-        Proposals {
-            config: &self.config,
-            connections: &mut self.connections,
-            sessions: &mut self.sessions,
-            counters: &mut self.counters,
-            frames: &mut self.frames,
-            effects: &mut self.effects,
-            router: &mut self.router,
-            durable: &mut self.durable,
-            proposal_ids: &mut self.proposal_ids,
-            readers: &mut self.readers,
-        }
-    }
-
-    pub(super) fn sharing(&mut self) -> Sharing<'_> {
-        Sharing {
-            config: &self.config,
-            connections: &mut self.connections,
-            sessions: &mut self.sessions,
-            counters: &mut self.counters,
-            frames: &mut self.frames,
-            effects: &mut self.effects,
-            router: &mut self.router,
-            random: &mut self.random,
-            forwards: &mut self.forwards,
-            durable: &mut self.durable,
-        }
-    }
-
-    pub(super) fn registry(&mut self) -> Registry<'_> {
-        Registry {
-            sessions: &mut self.sessions,
-            counters: &mut self.counters,
-            router: &mut self.router,
-        }
-    }
-
-    pub(super) fn deliveries(&mut self) -> Deliveries<'_> {
-        Deliveries {
-            config: &self.config,
-            connections: &mut self.connections,
-            sessions: &mut self.sessions,
-            counters: &mut self.counters,
-            frames: &mut self.frames,
-            effects: &mut self.effects,
-            durable: &mut self.durable,
-        }
-    }
-
-    pub(super) fn outputs(&mut self) -> Outputs<'_> {
-        Outputs {
-            config: &self.config,
-            connections: &mut self.connections,
-            sessions: &self.sessions,
-            counters: &mut self.counters,
-            frames: &mut self.frames,
-        }
-    }
-}
+view!(listeners for Engine, Deliveries<'_>, Proposals<'_> => Listeners {
+    config, connections, sessions
+});
+view!(outputs for Engine, Deliveries<'_>, Proposals<'_> => Outputs {
+    config, sessions; mut connections, counters, frames
+});
+view!(deliveries for Engine, Sharing<'_>, Proposals<'_> => Deliveries {
+    config; mut connections, sessions, counters, frames, effects, durable
+});
+view!(registry for Engine, Sharing<'_>, Proposals<'_> => Registry {
+    ; mut sessions, counters, router
+});
+view!(sharing for Engine => Sharing {
+    config; mut connections, sessions, counters, frames, effects, router, random, forwards, durable
+});
+view!(proposals for Engine => Proposals {
+    config;
+    mut connections, sessions, counters, frames, effects, router, durable, proposal_ids, readers
+});

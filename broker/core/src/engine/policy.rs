@@ -122,8 +122,7 @@ impl Engine {
         let (identity, client_id) = (&session.identity, &session.client_id);
         let verdict = recheck(&self.policy, earlier, identity, client_id);
         if verdict.is_err()
-            && let Some(id) =
-                session.connection.and_then(|slot| self.connections.at(slot)).map(|c| c.id)
+            && let Some(id) = self.connections.of(session).map(|c| c.id)
         {
             match self.is_user_gone(slot, earlier) {
                 true => self.expel(now, id),

@@ -176,7 +176,7 @@ impl Engine {
     fn handle(&mut self, now: Millis, id: ConnectionId, packet: &Packet<'_>) -> Handled {
         match packet {
             // It is refused where it finds no session.
-            Packet::Publish(publish) => self.handle_publish(now, id, publish)?,
+            Packet::Publish(publish) => return self.handle_publish(now, id, publish),
             _ if self.connections.is_exchanging(id) => self.handle_in_exchange(now, id, packet),
             Packet::PubAck(ack) => self.handle_puback(now, slot_of(id), ack)?,
             Packet::PubRec(ack) => self.handle_pubrec(now, slot_of(id), ack)?,

@@ -42,7 +42,7 @@ impl Deliveries<'_> {
         }
         session.denied = Some(told);
         let (client_id, username) = (session.client_id.clone(), session.identity.username.clone());
-        let connection = session.connection.and_then(|slot| self.connections.at(slot));
+        let connection = self.connections.of(session);
         self.effects.push(Effect::Denied {
             connection: connection.map(|connection| connection.id),
             client_id,

@@ -322,7 +322,7 @@ impl Deliveries<'_> {
             .map_err(|_| ReasonCode::TopicFilterInvalid)?;
         let qos = filter.options.qos.min(listener.qos_max());
         let is_refused = self.sessions.get(slot).is_some_and(|session| {
-            let connection = session.connection.and_then(|slot| self.connections.at(slot));
+            let connection = self.connections.of(session);
             connection.is_some_and(|state| state.source_refuses(&session.authorizer, text))
         });
         if is_refused || !self.sessions.may_subscribe(slot, text, qos) {
@@ -337,7 +337,7 @@ impl Deliveries<'_> {
             return Err(ReasonCode::QuotaExceeded);
         }
         let mut options = SubscriptionOptions { qos, ..filter.options };
-        let connection = session.connection.and_then(|slot| self.connections.at(slot));
+        let connection = self.connections.of(session);
         if connection.is_some_and(|connection| connection.is_bridge) {
             // What comes from the other broker must not go back to it, and what is retained here
             // is to be retained there. No Local is not for groups [MQTT-3.8.3-4].

@@ -134,7 +134,7 @@ impl Proposals<'_> {
     #[inline(never)]
     pub(in crate::engine) fn stamp_of(&self, now: Millis, slot: SessionSlot) -> Stamp {
         let Some(session) = self.sessions.get(slot) else { return Stamp::of(now, "", None) };
-        let connection = session.connection.and_then(|slot| self.connections.at(slot));
+        let connection = self.connections.of(session);
         Stamp {
             address: connection.and_then(|connection| self.connections.address(connection.id)),
             from_bridge: connection.is_some_and(|connection| connection.is_bridge),

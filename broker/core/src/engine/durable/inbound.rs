@@ -2,13 +2,12 @@
 
 use super::super::output::AckPacket;
 use super::super::publish::{Publisher, expiry};
-use super::super::{DropReason, Engine, ProposalId};
+use super::super::{DropReason, Engine, EngineConfig, ProposalId};
 use super::{ForState, Reach, Wait};
 use crate::cluster_state::Feature;
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
 use crate::connection::slot_of;
-use crate::engine::EngineConfig;
 use crate::engine::durable::DurablePart;
 use crate::engine::parts::{Deliveries, Proposals};
 use crate::feed::Stamp;
@@ -303,7 +302,7 @@ fn publish_operation<'a>(
     }
 }
 
-impl super::DurablePart {
+impl DurablePart {
     /// Whether durable sessions may keep one more message. For one that is retained the bytes are
     /// looked at here, as the state would retain it before it knows that nobody can keep it.
     pub(in crate::engine) fn has_capacity(

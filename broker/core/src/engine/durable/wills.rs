@@ -157,7 +157,7 @@ impl Engine {
             Some(_) => ReasonCode::SessionTakenOver,
             None => ReasonCode::ServerBusy,
         };
-        if let Some(connection) = session.connection.and_then(|at| self.connections.at(at)) {
+        if let Some(connection) = self.connections.of(session) {
             self.close(now, connection.id, Some(reason_code.into()), WillFate::Dropped);
         }
     }

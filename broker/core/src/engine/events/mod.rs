@@ -110,7 +110,7 @@ impl Deliveries<'_> {
             return None;
         }
         let session = self.sessions.get(slot)?;
-        let connection = session.connection.and_then(|slot| self.connections.at(slot));
+        let connection = self.connections.of(session);
         let address = connection.and_then(|connection| self.connections.address(connection.id));
         let username = session.identity.username.as_deref();
         Some(Stamp { address, ..Stamp::of(now, session.client_id.as_str(), username) })

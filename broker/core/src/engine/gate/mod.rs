@@ -90,13 +90,16 @@ impl Engine {
     /// A message that the gate has made, as a packet. Its expiry keeps to the configuration's limit.
     pub(super) fn packet_of<'a>(&self, now: Millis, made: &'a Message) -> Option<Publish<'a>> {
         let mut publish = made.publish_at(now)?;
-        let seconds = publish.properties.message_expiry_seconds;
-        publish.properties.message_expiry_seconds =
-            match self.config.mqtt.message_expiry_max_seconds {
-                0 => seconds,
-                max => Some(seconds.map_or(max, |seconds| seconds.min(max))),
-            };
+        self.cap_expiry(&mut publish);
         Some(publish)
+    }
+
+    /// Applies the configured maximum to a message's expiry interval.
+    pub(super) fn cap_expiry(&self, publish: &mut Publish<'_>) {
+        if let max @ 1.. = self.config.mqtt.message_expiry_max_seconds {
+            let seconds = &mut publish.properties.message_expiry_seconds;
+            *seconds = Some(seconds.map_or(max, |seconds| seconds.min(max)));
+        }
     }
 }
 

@@ -94,11 +94,8 @@ impl Engine {
         subject: Subject<'_>,
     ) -> Option<Ruling> {
         let Some(connection) = self.connections.at(slot) else { return Some(Ruling::Pass) };
-        let session = connection.session.and_then(|slot| self.sessions.get(slot));
-        let (client_id, identity) = match (session, connection.stage.pending()) {
-            (Some(session), _) => (&session.client_id, Some(&session.identity)),
-            (None, Some(pending)) => (&pending.client_id, pending.identity.as_ref()),
-            (None, None) => return Some(Ruling::Pass),
+        let Some((client_id, identity)) = connection.client(&self.sessions) else {
+            return Some(Ruling::Pass);
         };
         // Messages take turns instead, in either direction.
         let takes_turns = matches!(subject, Subject::Publish(_) | Subject::Deliver(_));

@@ -31,11 +31,7 @@ impl<'e> Inspector<'e> {
     /// The Client Identifier of a connection that is open, or that waits for its CONNACK.
     #[must_use]
     pub fn client_id_of(self, id: ConnectionId) -> Option<&'e ClientId> {
-        let connection = self.0.connections.get(id)?;
-        match connection.stage.pending() {
-            Some(pending) => Some(&pending.client_id),
-            None => Some(&self.0.sessions.get(connection.session?)?.client_id),
-        }
+        Some(self.0.connections.get(id)?.client(&self.0.sessions)?.0)
     }
 
     /// The user's messages in the step that starts at `from`, and the start of the next step.

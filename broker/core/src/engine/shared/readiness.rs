@@ -67,8 +67,7 @@ impl Deliveries<'_> {
         let Some(session) = self.sessions.get(target.session) else { return Readiness::None };
         let is_droppable = qos.min(target.qos) == QoS::AtMostOnce;
         let keeps = !is_droppable && !session.queue.is_full(queue_limits(self.config));
-        let connection = session.connection.and_then(|slot| self.connections.at(slot));
-        let Some(connection) = connection.filter(|connection| connection.is_open()) else {
+        let Some(connection) = self.connections.of(session).filter(|it| it.is_open()) else {
             return if keeps { Readiness::Keeps } else { Readiness::None };
         };
         let is_behind = connection.owed_bytes() > self.config.mqtt.output_bytes_max as usize;
