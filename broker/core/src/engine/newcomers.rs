@@ -287,8 +287,8 @@ impl Deliveries<'_> {
     /// A message that is to be retained is about to go to a session.
     pub(super) fn note_live(&mut self, target: &Target, publish: &Publish<'_>) {
         let Some(session) = self.sessions.get_mut(target.session) else { return };
-        let Some(new) = &mut session.new_subscriptions else { return };
         let connection = self.connections.of(session);
+        let Some(new) = &mut session.new_subscriptions else { return };
         // QoS 0 reaches open connections only.
         if connection.is_some_and(|connection| connection.is_open())
             || publish.qos.min(target.qos) != QoS::AtMostOnce
