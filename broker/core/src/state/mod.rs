@@ -21,7 +21,6 @@ mod delayed;
 mod expire;
 pub mod feeds;
 mod form;
-mod install;
 mod keys;
 mod operation;
 mod person;
@@ -49,7 +48,6 @@ pub use consumer_groups::{
 pub use control::{AwayTotals, SessionTotals};
 pub use delayed::validation::Unjudged;
 pub use form::{MessageForm, WillForm};
-pub(crate) use install::PreparedSnapshot;
 pub use keys::{IdempotencyKey, KeyOutcome, KeyedForm};
 pub use operation::{
     AttachForm, DelayForm, DelayLimits, GroupForm, Operation, Pick, PublisherForm, SessionRef,
@@ -63,6 +61,7 @@ pub(crate) use sessions::inspect::StoredQueue;
 pub use sessions::record::Outbound;
 pub use sessions::totals::ShardTotals;
 pub use sessions::{SessionStore, SessionView};
+pub(crate) use snapshot::PreparedSnapshot;
 pub use snapshot::{PlainSession, ReplicatedSnapshot};
 pub use store::ReplicatedState;
 pub use undelivered::{Loss, UNDELIVERED_TOPIC, Undelivered};

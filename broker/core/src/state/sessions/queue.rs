@@ -80,39 +80,13 @@ impl<T: Clone> Queue<T> {
         item
     }
 
-    pub(crate) fn iter(&self) -> Iter<'_, T> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &T> + Clone {
         self.iter_from(0)
     }
 
     /// The items from a position on. Skipping costs nothing.
-    pub(crate) const fn iter_from(&self, position: usize) -> Iter<'_, T> {
-        Iter { queue: self, position }
-    }
-}
-
-/// The items of a queue, in order.
-#[derive(Debug, Clone)]
-pub(crate) struct Iter<'a, T> {
-    queue: &'a Queue<T>,
-    position: usize,
-}
-
-impl<'a, T: Clone> Iterator for Iter<'a, T> {
-    type Item = &'a T;
-
-    fn next(&mut self) -> Option<&'a T> {
-        let item = self.queue.get(self.position)?;
-        self.position += 1;
-        Some(item)
-    }
-}
-
-impl<'a, T: Clone> IntoIterator for &'a Queue<T> {
-    type Item = &'a T;
-    type IntoIter = Iter<'a, T>;
-
-    fn into_iter(self) -> Iter<'a, T> {
-        self.iter()
+    pub(crate) fn iter_from(&self, position: usize) -> impl Iterator<Item = &T> + Clone {
+        (position..).map_while(|position| self.get(position))
     }
 }
 
@@ -125,7 +99,7 @@ impl<T: Clone> Extend<T> for Queue<T> {
 /// Equal items make equal queues, wherever the chunks begin.
 impl<T: Clone + PartialEq> PartialEq for Queue<T> {
     fn eq(&self, other: &Self) -> bool {
-        self.iter().eq(other)
+        self.iter().eq(other.iter())
     }
 }
 

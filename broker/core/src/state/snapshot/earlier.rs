@@ -19,7 +19,7 @@ impl ReplicatedSnapshot {
     /// Writes the sessions for members that may know no other layout.
     pub(crate) fn write_earlier(&self, sink: &mut Sink<'_>) -> io::Result<()> {
         sink.put_part(&self.control)?;
-        let queues = || self.records.iter().flat_map(|record| &record.queue);
+        let queues = || self.records.iter().flat_map(|record| record.queue.iter());
         let messages = || queues().filter_map(Entry::stored);
         // Numbered anew each time, and always alike.
         let mut all = Places::default();

@@ -21,14 +21,19 @@ mod read;
 mod write;
 
 use std::sync::Arc;
+use std::task::Waker;
 
+use super::consumer_groups::Reading;
 use super::control::Control;
 use super::delayed::Delayed;
-use super::install::PreparedSnapshot;
 use super::sessions::broadcast::Broadcasts;
+use super::sessions::index::{Index, Place};
+use super::sessions::shard::Shard;
 use super::sessions::sweep::Sweeps;
 use super::sessions::table::Records;
 use super::store::ReplicatedState;
+use super::wills::Wills;
+use super::{Garbage, SessionTotals};
 use crate::state::feeds::FeedsState;
 use crate::state::streams::StreamsState;
 
@@ -46,8 +51,20 @@ pub struct ReplicatedSnapshot {
     sweeps: Sweeps,
     feeds: FeedsState,
     pub(crate) streams: StreamsState,
-    reading: super::consumer_groups::Reading,
-    wills: super::wills::Wills,
+    reading: Reading,
+    wills: Wills,
+}
+
+/// A snapshot with its indexes rebuilt.
+#[derive(Debug)]
+pub(crate) struct PreparedSnapshot {
+    control: Control,
+    shards: Vec<Shard>,
+    index: Index,
+    feeds: FeedsState,
+    streams: StreamsState,
+    reading: Reading,
+    wills: Wills,
 }
 
 impl ReplicatedState {
@@ -85,19 +102,52 @@ impl ReplicatedState {
     /// Builds what [`Self::swap`] needs. It takes long, and locks no session.
     pub(crate) fn prepare(&self, snapshot: ReplicatedSnapshot) -> PreparedSnapshot {
         let ControlForm { attachments, proposers, turns } = snapshot.control;
-        let ReplicatedSnapshot { records, delayed, broadcasts, sweeps, feeds, wills, .. } =
-            snapshot;
-        let control = Control {
-            attachments,
-            proposers,
-            delayed,
-            broadcasts,
-            sweeps,
-            keys: snapshot.keys,
-            ..Control::default()
-        };
-        let queues = (feeds, snapshot.streams, snapshot.reading);
-        PreparedSnapshot::new(self.seed, control, records, turns, queues, wills)
+        let ReplicatedSnapshot { delayed, broadcasts, sweeps, keys, .. } = snapshot;
+        let empty = Control::default();
+        let mut control =
+            Control { attachments, proposers, delayed, broadcasts, sweeps, keys, ..empty };
+        let (mut index, mut shards) = (Index::new(self.seed), Vec::new());
+        for (number, mut table) in Arc::unwrap_or_clone(snapshot.records.0).into_iter().enumerate()
+        {
+            for slot in Vec::from_iter(table.slots_after(None)) {
+                let Some(record) = table.at(slot) else { continue };
+                control.enter(record);
+                for at in 0..record.subscriptions.len() {
+                    index.add(&mut table, Place::new(number, slot), at);
+                }
+            }
+            shards.push(Shard::new(self.seed, table));
+        }
+        for (key, last) in turns {
+            if let Some(group) = index.groups.get_mut(&key) {
+                group.last = Some(last);
+            }
+        }
+        let ReplicatedSnapshot { feeds, streams, reading, wills, .. } = snapshot;
+        PreparedSnapshot { control, shards, index, feeds, streams, reading, wills }
+    }
+
+    /// Replaces everything, and returns the earlier state. Whoever asks for routes meanwhile gets
+    /// those of before.
+    pub(crate) fn swap(&self, prepared: PreparedSnapshot) -> Garbage {
+        let PreparedSnapshot { mut control, mut shards, mut index, mut wills, .. } = prepared;
+        let mut current = self.control();
+        let SessionTotals { operations, full, expired, .. } = current.totals;
+        control.totals = SessionTotals { operations, full, expired, ..control.totals };
+        self.publish_totals(&control);
+        std::mem::swap(&mut *current, &mut control);
+        for (number, shard) in shards.iter_mut().enumerate() {
+            std::mem::swap(&mut *self.sessions.shard_at(number), shard);
+        }
+        std::mem::swap(&mut *self.sessions.write_index(), &mut index);
+        std::mem::swap(&mut *self.wills.lock(), &mut wills);
+        self.sessions.index_changed();
+        drop(current);
+        control.judge.take().into_iter().chain(control.keeper.take()).for_each(Waker::wake);
+        let reading = std::mem::replace(&mut *self.consumers.lock(), prepared.reading);
+        let streams = self.streams().replace(prepared.streams, self.feeds());
+        let feeds = self.feeds().replace(prepared.feeds);
+        Box::new((control, shards, index, wills, streams, reading, feeds))
     }
 
     /// Replaces everything by a snapshot's.

@@ -107,7 +107,7 @@ fn plain(
     let mut next = record.first_seq;
     // A connected client may have been sent the whole window.
     let sent_to = record.holder.map_or(record.sent_to, |_| record.window_end().saturating_sub(1));
-    for (seq, entry) in (record.first_seq..).zip(&record.queue) {
+    for (seq, entry) in (record.first_seq..).zip(record.queue.iter()) {
         if entry.progress() == Progress::Done {
             continue;
         }

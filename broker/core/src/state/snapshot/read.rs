@@ -5,10 +5,8 @@ use std::sync::Arc;
 use bytes::Buf;
 
 use super::form::{ClaimedForm, record_of};
-use super::{Records, ReplicatedSnapshot};
+use super::{Delayed, Reading, Records, ReplicatedSnapshot, StreamsState, Wills};
 use crate::cluster_state::Feature;
-use crate::state::consumer_groups::Reading;
-use crate::state::delayed::Delayed;
 use crate::state::sessions::record::SessionRecord;
 use crate::stored::{RangeReader, Source};
 
@@ -48,45 +46,27 @@ impl ReplicatedSnapshot {
             held.push(reader.take_part()?);
         }
         let delayed = Delayed::from_parts(last, held);
-        let mut feeds = match Feature::Feeds.is_in(feature_level) {
-            true => super::feeds::read(reader, source)?,
-            false => Default::default(),
-        };
-        let broadcasts = match Feature::Broadcasts.is_in(feature_level) {
-            true => reader.take_part()?,
-            false => Default::default(),
-        };
-        let sweeps = match Feature::Sweeps.is_in(feature_level) {
-            true => reader.take_part()?,
-            false => Default::default(),
-        };
-        let keys = match Feature::IdempotencyKeys.is_in(feature_level) {
-            true => reader.take_part()?,
-            false => Default::default(),
-        };
-        let wills = match Feature::KeptWills.is_in(feature_level) {
-            true => crate::state::wills::Wills::read(reader)?,
-            false => Default::default(),
-        };
-        let (streams, reading) = match Feature::Streams.is_in(feature_level) {
-            true => {
-                let streams = crate::state::streams::StreamsState::read(reader, source)?;
-                super::feeds::read_places(&mut feeds, reader)?;
-                (streams, Reading::read(reader)?)
-            }
-            false => Default::default(),
-        };
-        Some(Self {
-            control,
-            records,
-            delayed,
-            keys,
-            broadcasts,
-            sweeps,
-            feeds,
-            streams,
-            reading,
-            wills,
-        })
+        let mut snapshot = Self { control, records, delayed, ..Self::default() };
+        if Feature::Feeds.is_in(feature_level) {
+            snapshot.feeds = super::feeds::read(reader, source)?;
+        }
+        if Feature::Broadcasts.is_in(feature_level) {
+            snapshot.broadcasts = reader.take_part()?;
+        }
+        if Feature::Sweeps.is_in(feature_level) {
+            snapshot.sweeps = reader.take_part()?;
+        }
+        if Feature::IdempotencyKeys.is_in(feature_level) {
+            snapshot.keys = reader.take_part()?;
+        }
+        if Feature::KeptWills.is_in(feature_level) {
+            snapshot.wills = Wills::read(reader)?;
+        }
+        if Feature::Streams.is_in(feature_level) {
+            snapshot.streams = StreamsState::read(reader, source)?;
+            super::feeds::read_places(&mut snapshot.feeds, reader)?;
+            snapshot.reading = Reading::read(reader)?;
+        }
+        Some(snapshot)
     }
 }
