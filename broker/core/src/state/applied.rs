@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use broker_policy::Policy;
 
-use super::batch::OperationOutcome;
-use super::{SessionHolder, Undelivered};
+use super::{OperationOutcome, SessionHolder, Undelivered};
 #[cfg(doc)]
 use crate::cluster_state::Feature;
 use crate::retained::RetainedChange;

@@ -2,18 +2,17 @@
 
 use std::sync::MutexGuard;
 
-use super::applied::{ApplyContext, Ready, SessionBatchResult};
-use super::batch::{BatchOrigin, OperationOutcome, SessionBatch, SessionLimits};
 use super::control::{Control, Proposer};
-use super::operation::{GroupForm, Operation, Pick, SessionRef};
 use super::publish::Receivers;
 use super::sessions::index::Place;
 use super::sessions::is_membership;
 use super::sessions::leave::Farewell;
 use super::sessions::record::SessionRecord;
-use super::store::ReplicatedState;
 use super::work::MESSAGE;
-use super::{ALL_SHARDS, shard_of};
+use super::{
+    ALL_SHARDS, ApplyContext, BatchOrigin, GroupForm, Operation, OperationOutcome, Pick, Ready,
+    ReplicatedState, SessionBatch, SessionBatchResult, SessionLimits, SessionRef, shard_of,
+};
 use crate::session::SubscriptionState;
 use crate::types::Millis;
 

@@ -4,14 +4,13 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::SessionHolder;
-use super::batch::OperationOutcome;
 use super::delayed::Delayed;
 use super::sessions::broadcast::Broadcasts;
 use super::sessions::index::Holding;
 use super::sessions::record::SessionRecord;
 use super::sessions::sweep::Sweeps;
 use super::work::{Garbage, Meter};
+use super::{OperationOutcome, SessionHolder};
 use crate::topic::is_shared;
 use crate::types::NodeId;
 

@@ -1,11 +1,9 @@
 //! What is due, by the clock of whoever proposes to look: broadcasts, sweeps, delayed wills and
 //! messages, Session Expiry, and the retention of streams.
 
-use super::apply::Applying;
-use super::batch::OperationOutcome;
 use super::sessions::leave::take_will;
 use super::sessions::record::SPAN_MAX;
-use super::{Loss, SHARDS};
+use super::{Applying, Loss, OperationOutcome, SHARDS};
 use crate::cluster_state::Feature;
 use crate::types::Millis;
 

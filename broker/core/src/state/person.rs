@@ -7,14 +7,12 @@ use std::sync::Arc;
 
 use broker_admin_api::{MessagePlace, PersonRequest, PersonStep};
 
-use super::apply::Applying;
-use super::batch::OperationOutcome;
-use super::operation::{Operation, SessionRef};
-use super::store::ReplicatedState;
-use super::{SHARDS, SessionKey};
+use super::streams::STREAMS_SHARD;
+use super::{
+    Applying, Operation, OperationOutcome, ReplicatedState, SHARDS, SessionKey, SessionRef,
+};
 use crate::person::{Found, STEP_WORK, has_topic, is_user};
 use crate::session::UserHash;
-use crate::state::streams::STREAMS_SHARD;
 use crate::stored::MessageLost;
 use crate::types::QoS;
 

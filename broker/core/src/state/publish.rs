@@ -4,19 +4,17 @@ use std::sync::Arc;
 
 use broker_policy::Action;
 
-use super::SessionKey;
-use super::applied::{LiveAudience, LiveMessage};
 use super::apply::{Applying, next_of};
-use super::batch::{BatchOrigin, OperationOutcome};
 use super::delayed::Held;
-use super::form::MessageForm;
-use super::operation::{GroupForm, PublisherForm, SessionRef, StampedForm};
 use super::sessions::entry::Entry;
 use super::sessions::group::{MEMBERS_ASKED_MAX, Member};
-use super::sessions::index::DurableRoute;
 use super::sessions::record::StoredWill;
 use super::sessions::shard::{Incoming, KeepCount};
 use super::work::MESSAGE;
+use super::{
+    BatchOrigin, DurableRoute, GroupForm, LiveAudience, LiveMessage, MessageForm, OperationOutcome,
+    PublisherForm, SessionKey, SessionRef, StampedForm,
+};
 use crate::cluster_state::Feature;
 use crate::feed::{EVENTS_PREFIX, Stamp};
 use crate::retained::RetainedChange;

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, Weak};
 
 use super::{Block, MessageStore, StoredMessage};
 use crate::router::Message;
-use crate::state::store::lock;
+use crate::state::lock;
 
 /// Puts new messages into blocks. They stay in memory until somebody moves their block.
 #[derive(Debug, Default)]

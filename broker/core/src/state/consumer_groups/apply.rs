@@ -10,10 +10,9 @@ use crate::feed::Stamp;
 use crate::router::Message;
 use crate::session::Since;
 use crate::state::OperationOutcome::{self, Done, Full, NoFeed, Stale};
-use crate::state::apply::Applying;
 use crate::state::sessions::entry::Entry;
 use crate::state::work::MESSAGE;
-use crate::state::{MessageForm, SessionRef};
+use crate::state::{Applying, MessageForm, SessionRef};
 use crate::types::{Millis, NodeId, QoS};
 
 /// The event about a message that has used up its tries.

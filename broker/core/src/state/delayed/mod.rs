@@ -11,11 +11,8 @@ use std::sync::Arc;
 use broker_admin_api::PersonRequest;
 use serde::{Deserialize, Serialize};
 
-use super::apply::Applying;
-use super::batch::OperationOutcome;
-use super::operation::{DelayForm, DelayLimits, Operation};
 use super::publish::Due;
-use super::store::ReplicatedState;
+use super::{Applying, DelayForm, DelayLimits, Operation, OperationOutcome, ReplicatedState};
 use crate::cluster_state::Feature;
 use crate::person::{has_topic, is_user};
 use crate::router::Message;

@@ -10,10 +10,7 @@ use super::Held;
 use crate::cluster_state::Feature;
 use crate::feed::Stamp;
 use crate::router::Message;
-use crate::state::apply::Applying;
-use crate::state::batch::OperationOutcome;
-use crate::state::form::MessageForm;
-use crate::state::store::{ReplicatedState, lock};
+use crate::state::{Applying, MessageForm, OperationOutcome, ReplicatedState, lock};
 use crate::types::Millis;
 
 /// A due message that waits for its verdict.

@@ -7,7 +7,6 @@
 mod apply;
 #[cfg(test)]
 mod apply_test;
-mod backfill;
 pub(crate) mod envelope;
 mod operation;
 pub(crate) mod queue;
@@ -22,10 +21,9 @@ pub use operation::{FeedFill, FeedOperation};
 pub(crate) use queue::{Feed, Head};
 pub use read::{FeedCursor, Standing};
 
+use super::{MessageForm, lock};
 use crate::feed::{EVENTS_PREFIX, FeedLag, FeedSpec, Stamp};
 use crate::router::Message;
-use crate::state::MessageForm;
-use crate::state::store::lock;
 use crate::topic::FilterTrie;
 use crate::types::{Millis, NodeId};
 

@@ -9,8 +9,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::table::Slot;
-use crate::state::store::ReplicatedState;
-use crate::state::{SHARDS, SessionKey};
+use crate::state::{ReplicatedState, SHARDS, SessionKey};
 
 /// A queue gets a new mark after this part of its age. That limits the error to about a quarter,
 /// and the marks of a queue to the logarithm of its age.

@@ -6,10 +6,9 @@ use broker_policy::realm::may_resume;
 
 use super::record::{SessionRecord, StoredWill};
 use crate::session::SubscriptionState;
-use crate::state::SessionHolder;
-use crate::state::apply::Applying;
-use crate::state::batch::{BatchOrigin, OperationOutcome};
-use crate::state::operation::{AttachForm, SessionRef};
+use crate::state::{
+    Applying, AttachForm, BatchOrigin, OperationOutcome, SessionHolder, SessionRef,
+};
 use crate::types::{Claim, ClientId, Millis};
 
 impl Applying<'_> {

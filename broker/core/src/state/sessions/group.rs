@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::codec::packet::SubscriptionOptions;
 use crate::sorted::Sorted;
-use crate::state::SessionKey;
-use crate::state::operation::Pick;
+use crate::state::{Pick, SessionKey};
 use crate::types::{NodeId, SubscriptionId};
 
 /// After so many full members a message has no room. The next message begins behind them.

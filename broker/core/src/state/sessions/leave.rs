@@ -10,13 +10,12 @@ use super::is_membership;
 use super::record::{SPAN_MAX, SessionRecord};
 use super::shard::Incoming;
 use crate::session::ReaderTag;
-use crate::state::applied::Ready;
-use crate::state::apply::Applying;
-use crate::state::batch::OperationOutcome;
-use crate::state::operation::{GroupForm, Pick, SessionRef};
 use crate::state::publish::DueWill;
 use crate::state::work::{CHANGE, MESSAGE};
-use crate::state::{SessionHolder, SessionKey, shard_of};
+use crate::state::{
+    Applying, GroupForm, OperationOutcome, Pick, Ready, SessionHolder, SessionKey, SessionRef,
+    shard_of,
+};
 use crate::topic::is_shared;
 use crate::types::{ClientId, Millis, NodeId, QoS};
 

@@ -23,18 +23,16 @@ mod remnant;
 pub(super) mod shard;
 #[cfg(test)]
 mod steps_test;
-mod survey;
+pub(super) mod survey;
 pub(super) mod sweep;
 #[cfg(test)]
 mod sweep_test;
 pub(super) mod table;
-pub(super) mod totals;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use super::store::lock;
-use super::{DurableRoute, Outbound, SHARDS, SessionHolder, shard_of};
+use super::{DurableRoute, Outbound, SHARDS, SessionHolder, lock, shard_of};
 use crate::session::SubscriptionState;
 use crate::topic::is_shared;
 use crate::types::{Claim, Millis, NodeId, PacketId, QoS};

@@ -8,8 +8,7 @@ use super::entry::{Entry, Progress};
 use super::queue::Queue;
 use crate::router::Message;
 use crate::session::{ReaderTag, SubscriptionState, Subscriptions};
-use crate::state::batch::SessionLimits;
-use crate::state::{Loss, SessionBatchResult, SessionHolder};
+use crate::state::{Loss, SessionBatchResult, SessionHolder, SessionLimits};
 use crate::stored::StoredMessage;
 use crate::types::{Claim, ClientId, Millis, PacketId, QoS, SubscriptionId};
 

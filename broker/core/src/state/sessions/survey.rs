@@ -11,8 +11,7 @@ use super::record::SessionRecord;
 use super::shard::Shard;
 use super::table::Slot;
 use crate::codec::packet::SubscriptionOptions;
-use crate::state::SHARDS;
-use crate::state::store::ReplicatedState;
+use crate::state::{ReplicatedState, SHARDS};
 use crate::survey::{
     DELAYED_STEP, DelayedKey, HeldMessage, Holder, STEP_WORK, SubscriptionVisitor, show,
 };
@@ -108,7 +107,36 @@ impl ReplicatedState {
     }
 }
 
+/// How much one shard holds.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct ShardTotals {
+    /// Sessions.
+    pub sessions: u64,
+    /// Those whose client is connected somewhere.
+    pub connected: u64,
+    /// Subscriptions.
+    pub subscriptions: u64,
+    /// Messages that wait or are on their way.
+    pub messages: u64,
+    /// Their bytes, counted in each session.
+    pub bytes: u64,
+}
+
 impl SessionStore {
+    /// How much each shard holds, by its number. It reads every session, in short steps.
+    pub fn shard_totals(&self) -> impl ExactSizeIterator<Item = ShardTotals> + '_ {
+        let mut all = [ShardTotals::default(); SHARDS];
+        self.scan(|number, _, record| {
+            let totals = &mut all[number];
+            totals.sessions += 1;
+            totals.connected += u64::from(record.holder.is_some());
+            totals.subscriptions += record.subscriptions.len() as u64;
+            totals.messages += record.messages;
+            totals.bytes += record.bytes;
+        });
+        all.into_iter()
+    }
+
     /// Visits each shard's sessions in order. `visit` returns its work, or `None` to leave the shard.
     pub(super) fn walk(&self, first: &str, mut visit: impl FnMut(&SessionRecord) -> Option<usize>) {
         self.in_turns(0..SHARDS, first.to_owned(), |_, shard, first| {

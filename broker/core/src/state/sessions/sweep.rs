@@ -14,11 +14,9 @@ use super::leave::Farewell;
 use super::record::SessionRecord;
 use crate::cluster_state::Feature;
 use crate::session::UserHash;
-use crate::state::apply::Applying;
 use crate::state::control::Control;
-use crate::state::store::ReplicatedState;
 use crate::state::work::{CHANGE, LOOK, copy_of};
-use crate::state::{Ready, SHARDS, SessionKey};
+use crate::state::{Applying, Ready, ReplicatedState, SHARDS, SessionKey};
 use crate::types::NodeId;
 
 /// While so many sweeps wait, a further change of users ends its sessions at once.

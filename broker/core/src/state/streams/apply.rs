@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use super::{StreamOperation, StreamSpec};
 use crate::feed::{EVENTS_PREFIX, Stamp};
 use crate::router::Message;
-use crate::state::apply::Applying;
-use crate::state::streams::{StreamOperation, StreamSpec};
-use crate::state::{MessageForm, OperationOutcome, ReplicatedState};
+use crate::state::{Applying, MessageForm, OperationOutcome, ReplicatedState};
 
 impl ReplicatedState {
     /// The streams that want a client's message, and whether each has room for it. Nothing is stored.

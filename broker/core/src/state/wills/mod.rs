@@ -12,13 +12,13 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use broker_admin_api::PersonRequest;
 use serde::{Deserialize, Serialize};
 
-use super::applied::Ready;
-use super::apply::Applying;
 use super::publish::DueWill;
 use super::sessions::record::StoredWill;
-use super::store::lock;
 use super::work::CHANGE;
-use super::{BatchOrigin, Operation, OperationOutcome, SessionHolder, SessionRef, WillForm};
+use super::{
+    Applying, BatchOrigin, Operation, OperationOutcome, Ready, SessionHolder, SessionRef, WillForm,
+    lock,
+};
 use crate::person::is_user;
 use crate::router::Message;
 use crate::types::{Claim, ClientId, NodeId};
