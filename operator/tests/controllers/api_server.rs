@@ -187,6 +187,14 @@ impl World {
         Running::start(self.operator.clone(), Some(&self.namespace), &self.brokers, settings)
     }
 
+    /// Applies the default manifests, starts an operator, and waits until everything is Ready.
+    pub(super) async fn start_with_defaults(&self) -> Running {
+        self.apply(json!({})).await;
+        let running = self.start();
+        self.until_ready().await;
+        running
+    }
+
     pub(super) async fn until_ready(&self) {
         let is_ready = async || {
             let mut unready = Vec::new();
@@ -336,9 +344,7 @@ async fn kubelet(client: Client, namespace: String, brokers: Arc<FakeBrokers>) {
 async fn on_a_real_api_server_manifests_become_ready_restarts_write_nothing_and_all_goes() {
     let Some(clients) = clients().await else { return };
     let world = World::new(clients, "retain").await;
-    world.apply(json!({})).await;
-    let running = world.start();
-    world.until_ready().await;
+    let running = world.start_with_defaults().await;
     world.until_at_rest(&running).await;
     running.stop().await;
 

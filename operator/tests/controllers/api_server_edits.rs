@@ -19,9 +19,7 @@ const OPERATOR_OF_ONE: &str = "operator-of-one";
 async fn on_a_real_api_server_what_somebody_adds_to_a_list_is_no_reason_to_write_for_ever() {
     let Some(clients) = clients().await else { return };
     let world = World::new(clients, "added").await;
-    world.apply(json!({})).await;
-    let running = world.start();
-    world.until_ready().await;
+    let running = world.start_with_defaults().await;
     let services: Api<Service> = world.api();
     let patch = json!({"spec": {"ports": [{"name": "added", "port": 1}]}});
     let params = PatchParams::default();
@@ -54,9 +52,7 @@ async fn on_a_real_api_server_that_gives_users_their_finalizer_the_operator_writ
     // A policy takes a moment until it is in force.
     let given = async || users.create(&dry_run, &probe).await.expect("taken").metadata.finalizers;
     until("a finalizer is given", given, Option::is_some).await;
-    world.apply(json!({})).await;
-    let running = world.start();
-    world.until_ready().await;
+    let running = world.start_with_defaults().await;
     let writes = running.metrics.writes.with_label_values(&["MqttUser"]);
     assert_eq!(writes.get(), 0);
     users.delete("pump-1", &DeleteParams::default()).await.expect("deleted");
@@ -102,9 +98,7 @@ async fn on_a_real_api_server_a_watched_namespace_can_be_deleted_with_users_in_i
     let operator = Client::try_from(config).expect("client");
     let world = World::new(Accounts { admin, operator }, "ending").await;
     grant(&world.client, &world.namespace).await;
-    world.apply(json!({})).await;
-    let running = world.start();
-    world.until_ready().await;
+    let running = world.start_with_defaults().await;
     let namespaces: Api<Namespace> = Api::all(world.client.clone());
     namespaces.delete(&world.namespace, &DeleteParams::default()).await.expect("deleted");
     // Kubernetes takes two passes, with half of the pods' grace period between them.

@@ -15,9 +15,7 @@ async fn on_a_real_api_server_the_first_sink_and_its_next_password_restart_no_br
     let Some(clients) = clients().await else { return };
     let world = World::new(clients, "integrations").await;
     world.brokers.set_feature_level(5);
-    world.apply(json!({})).await;
-    let running = world.start();
-    world.until_ready().await;
+    let running = world.start_with_defaults().await;
     let first = json!(world.api::<Pod>().get("fleet-0").await.expect("a pod"));
     assert!(first["spec"]["volumes"].to_string().contains(COPIES));
 

@@ -80,9 +80,7 @@ async fn on_a_real_api_server_a_suspension_overtakes_a_bulk_of_new_users() {
     let gate = Gate::default();
     let operator = gate.clone().before(operator);
     let world = World::new(Accounts { admin, operator }, "bulk").await;
-    world.apply(json!({})).await;
-    let running = world.start();
-    world.until_ready().await;
+    let running = world.start_with_defaults().await;
     let sensors = || (0..BULK).map(|number| format!("sensor-{number}"));
     for sensor in sensors() {
         world.create_user(&sensor, json!({"password": {}})).await;
@@ -107,9 +105,7 @@ async fn on_a_real_api_server_a_user_that_is_created_again_shuts_out_its_earlier
     };
     let world = World::new(clients, "again").await;
     world.brokers.set_feature_level(3);
-    world.apply(json!({})).await;
-    let running = world.start();
-    world.until_ready().await;
+    let running = world.start_with_defaults().await;
     let earlier = world.certificate_begins("pump-2-mqtt").await;
     until_next_second().await;
     world.api::<MqttUser>().delete("pump-2", &DeleteParams::default()).await.expect("deleted");

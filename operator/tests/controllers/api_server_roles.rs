@@ -90,9 +90,7 @@ async fn a_user_gets_a_certificate_with_the_role_that_rbac_grants() {
         .create(&params, &binding(namespace, "mqtt-operator-api-login", &groups))
         .await
         .expect("bound");
-    world.apply(json!({})).await;
-    let running = world.start();
-    world.until_ready().await;
+    let running = world.start_with_defaults().await;
 
     let api = Requests::all(world.client.clone());
     let ask = async |cluster, group| answer(&api, &send(namespace, cluster, group).await).await;

@@ -20,9 +20,7 @@ async fn on_a_real_api_server_a_schema_keeps_its_nulls_and_follows_its_config_ma
     let last_failures = vec![SchemaFailure::default()];
     let tally = SchemaTally { passed: 1, failed: 1, versions, last_failures };
     world.brokers.report_integrations(|one| one.schema = Some(tally));
-    world.apply(json!({})).await;
-    let running = world.start();
-    world.until_ready().await;
+    let running = world.start_with_defaults().await;
     let (schemas, maps) = (|| world.api::<MqttSchema>(), || world.api::<ConfigMap>());
     let until_reason = async |reason: &str| {
         let has_it = |object: &Value| super::world::World::reason(object, "Ready") == reason;

@@ -40,11 +40,7 @@ async fn a_damaged_authority_is_told_and_everything_else_goes_on_until_it_is_men
         let before = std::sync::Mutex::new(Value::Null);
         let change = |world: &World| *before.lock().unwrap() = world.damage("fleet-ca", "peer.key");
         let (world, running) = after(change, is_restarted).await;
-        world
-            .until("it is told", |world| {
-                World::reason(&world.cluster(), "CertificatesValid") == "CertificateProblem"
-            })
-            .await;
+        world.until_cluster_reason("CertificatesValid", "CertificateProblem").await;
         let message = world.cluster_message("CertificatesValid");
         for part in ["fleet-ca", "peer.key", "restore the entry from a backup"] {
             assert!(message.contains(part), "{message}");
@@ -109,11 +105,7 @@ async fn without_any_certificate_for_the_brokers_that_is_told_and_mending_it_end
         world.damage("fleet-admin", "tls.key");
     };
     let (world, running) = after(damage, true).await;
-    world
-        .until("it is told", |world| {
-            World::reason(&world.cluster(), "Ready") == "CertificateProblem"
-        })
-        .await;
+    world.until_cluster_reason("Ready", "CertificateProblem").await;
     world.delete(&world.user_path("pump-1"));
     world.restore("fleet-ca", "admin.key", &before.lock().unwrap());
     world.until_deleted(&world.user_path("pump-1")).await;
@@ -141,9 +133,7 @@ async fn a_given_authority_that_goes_away_stays_in_force() {
         })
         .await;
     world.delete(path);
-    world
-        .until("it is told", |world| World::reason(&world.cluster(), "Ready") == "SecretMissing")
-        .await;
+    world.until_cluster_reason("Ready", "SecretMissing").await;
     assert_eq!(World::reason(&world.cluster(), "CertificatesValid"), "CertificateProblem");
     world.edit_rule(TOPIC);
     world.until("an edited rule is enforced", |world| world.is_enforced(TOPIC)).await;

@@ -259,11 +259,7 @@ async fn a_cluster_that_awaits_a_backup_is_founded_by_whoever_restores_one() {
         cluster["spec"]["foundedFrom"] = json!("Backup");
     });
     let running = world.start();
-    world
-        .until("it says what it waits for", |world| {
-            World::reason(&world.cluster(), "MembersAligned") == "BackupAwaited"
-        })
-        .await;
+    world.until_cluster_reason("MembersAligned", "BackupAwaited").await;
     assert!(world.brokers.changes().is_empty());
     world.brokers.restore("fleet-0");
     world.until("everything is ready", World::is_all_ready).await;
@@ -276,11 +272,7 @@ async fn a_spec_that_can_not_be_acted_upon_says_why() {
     let world = World::new();
     world.apply_cluster(json!({"version": "0.1.0", "brokerConfig": {"data_dir": "/tmp"}}));
     let running = world.start();
-    world
-        .until("the cluster says why", |world| {
-            World::reason(&world.cluster(), "Ready") == "InvalidConfiguration"
-        })
-        .await;
+    world.until_cluster_reason("Ready", "InvalidConfiguration").await;
     assert!(world.deleted_pods().is_empty());
     running.stop().await;
 }

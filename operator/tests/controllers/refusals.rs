@@ -121,9 +121,7 @@ async fn a_refused_write_is_told_and_holds_back_only_what_needs_it() {
     let before = template(&world);
     world.server.refuse("PATCH /api/v1/namespaces/iot/configmaps/fleet-config");
     world.server.put(&world.cluster_path(), |cluster| cluster["spec"]["version"] = json!("0.2.0"));
-    world
-        .until("it is told", |world| World::reason(&world.cluster(), "Ready") == "KubernetesError")
-        .await;
+    world.until_cluster_reason("Ready", "KubernetesError").await;
     let message = world.cluster_message("Ready");
     assert!(message.contains("could not apply ConfigMap iot/fleet-config"), "{message}");
     world.until("an Event says so", |world| world.has_event("Warning KubernetesError")).await;
@@ -146,9 +144,7 @@ async fn a_pass_that_fails_says_so_on_the_cluster() {
     world.server.refuse("PUT /apis/mqtt.dunlin.io/v1alpha1/namespaces/iot/mqttclusters/fleet");
     world.apply_quickstart();
     let running = world.start();
-    world
-        .until("it is told", |world| World::reason(&world.cluster(), "Ready") == "KubernetesError")
-        .await;
+    world.until_cluster_reason("Ready", "KubernetesError").await;
     world.until("an Event says so", |world| world.has_event("Warning KubernetesError")).await;
     world.server.allow_all();
     world.until("it is tried again", World::is_all_ready).await;
@@ -165,11 +161,7 @@ async fn while_a_spec_can_not_be_acted_upon_the_one_before_stays_in_force_also_a
         cluster["spec"]["brokerConfig"] = json!({"data_dir": "/tmp"});
     });
     let running = world.start();
-    world
-        .until("it is told", |world| {
-            World::reason(&world.cluster(), "Ready") == "InvalidConfiguration"
-        })
-        .await;
+    world.until_cluster_reason("Ready", "InvalidConfiguration").await;
     assert_eq!(world.cluster()["status"]["observedGeneration"], 2);
     world.edit_rule(TOPIC);
     world.until("an edited rule is enforced", |world| world.is_enforced(TOPIC)).await;
@@ -214,11 +206,7 @@ async fn an_image_that_is_not_there_stops_the_roll_with_an_event() {
         world.server.put(&world.cluster_path(), |cluster| cluster["spec"]["version"] = version);
     };
     version(MISSING_VERSION);
-    world
-        .until("the roll stops", |world| {
-            World::reason(&world.cluster(), "Upgrading") == "BrokerNotReady"
-        })
-        .await;
+    world.until_cluster_reason("Upgrading", "BrokerNotReady").await;
     world.until("an Event says so", |world| world.has_event("Warning BrokerNotReady")).await;
     assert_eq!(world.deleted_pods().len(), 1, "the others stay as they are");
     version("0.1.0");

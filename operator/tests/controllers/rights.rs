@@ -93,18 +93,14 @@ async fn a_refused_policy_is_told_to_whom_it_concerns_until_it_is_taken() {
     assert!(World::is_ready(&world.user("pump-1")));
     world
         .until("the cluster says why", |world| {
-            World::message(&world.cluster(), "PolicyInSync").contains("not such a policy")
+            world.cluster_message("PolicyInSync").contains("not such a policy")
         })
         .await;
 
     world.brokers.refuse_policy(false);
     world.edit_rule("fleet/%u/other");
     world.until("an edit is taken at once", World::is_all_ready).await;
-    world
-        .until("the cluster says so", |world| {
-            World::reason(&world.cluster(), "PolicyInSync") == "Enforced"
-        })
-        .await;
+    world.until_cluster_reason("PolicyInSync", "Enforced").await;
     running.stop().await;
 }
 

@@ -189,9 +189,7 @@ async fn new_unreadable_objects_grant_nothing_and_an_unreadable_status_does_not_
 async fn on_a_real_api_server_an_unreadable_cluster_does_not_stop_a_revocation() {
     let Some(clients) = api_server::clients().await else { return };
     let world = api_server::World::new(clients, "unreadable").await;
-    world.apply(json!({})).await;
-    let running = world.start();
-    world.until_ready().await;
+    let running = world.start_with_defaults().await;
     running.stop().await;
 
     let (clusters, users): (Api<MqttCluster>, Api<MqttUser>) = (world.api(), world.api());

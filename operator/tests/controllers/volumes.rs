@@ -162,11 +162,7 @@ async fn a_volume_of_another_cluster_is_named_with_the_command_that_helps() {
     world.until("one broker serves", |world| World::is_ready(&world.cluster())).await;
     assert_ne!(cluster_id(&world), "01AAA", "that volume is not one of its brokers'");
     world.server.put(&world.cluster_path(), |cluster| cluster["spec"]["replicas"] = json!(3));
-    world
-        .until("it is told", |world| {
-            World::reason(&world.cluster(), "Ready") == "ClusterIDMismatch"
-        })
-        .await;
+    world.until_cluster_reason("Ready", "ClusterIDMismatch").await;
     let message = world.cluster_message("Ready");
     assert!(message.contains("kubectl -n iot delete pvc data-fleet-1 --wait=false"), "{message}");
     assert!(!world.cluster().to_string().contains("set spec.version"));
@@ -188,9 +184,7 @@ async fn a_size_that_the_storage_class_refuses_can_be_taken_back() {
         });
     };
     set("20Gi");
-    world
-        .until("it is told", |world| World::reason(&world.cluster(), "Ready") == "VolumeNotGrown")
-        .await;
+    world.until_cluster_reason("Ready", "VolumeNotGrown").await;
     let message = world.cluster_message("Ready");
     assert!(message.contains("set spec.storage.size back to 10Gi"), "{message}");
     set("10Gi");

@@ -74,6 +74,10 @@ impl World {
         running
     }
 
+    pub(crate) async fn until_cluster_reason(&self, type_: &str, reason: &str) {
+        self.until(reason, |it| Self::reason(&it.cluster(), type_) == reason).await;
+    }
+
     pub(crate) async fn until_deleted(&self, path: &str) {
         self.until(&format!("{path} is deleted"), |it| it.server.object(path).is_none()).await;
     }

@@ -16,6 +16,15 @@ use serde_json::json;
 use super::FakeBrokers;
 use crate::broker_admin::{Answer, BrokerAdmin, BrokerEndpoint};
 
+/// Implements calls of [`BrokerAdmin`]. Each body runs with the locked state, if the broker is up.
+macro_rules! handlers {
+    (|$state:ident, $broker:ident| $($name:ident($arg:ident: $request:ty) -> $answer:ty $body:block)*) => {
+        $(fn $name<'a>(&'a self, $broker: &'a BrokerEndpoint, $arg: &'a $request) -> Answer<'a, $answer> {
+            self.answer($broker, |$state| $body)
+        })*
+    };
+}
+
 impl BrokerAdmin for FakeBrokers {
     fn status<'a>(&'a self, broker: &'a BrokerEndpoint) -> Answer<'a, BrokerStatus> {
         self.answer(broker, |state| {
@@ -34,137 +43,6 @@ impl BrokerAdmin for FakeBrokers {
         bucket: BucketIndex,
     ) -> Answer<'a, BucketKeys> {
         self.answer(broker, |state| Ok(state.policy.bucket_keys(bucket)))
-    }
-
-    fn policy_owners<'a>(
-        &'a self,
-        broker: &'a BrokerEndpoint,
-        keys: &'a [RecordKey],
-    ) -> Answer<'a, Vec<Ownership>> {
-        self.answer(broker, |state| {
-            let owned = keys.iter().filter(|key| state.foreign.contains(key)).cloned();
-            Ok(owned
-                .map(|key| Ownership { key, owner: Owner::Dynsec, origin: String::new() })
-                .collect())
-        })
-    }
-
-    fn policy_records<'a>(
-        &'a self,
-        broker: &'a BrokerEndpoint,
-        keys: &'a [RecordKey],
-    ) -> Answer<'a, Vec<Record>> {
-        self.answer(broker, |state| {
-            let found = keys.iter().filter_map(|key| state.policy.get(key));
-            Ok(found.map(|record| Record::clone(record)).collect())
-        })
-    }
-
-    fn access_record<'a>(
-        &'a self,
-        broker: &'a BrokerEndpoint,
-        asked: &'a RightsName,
-    ) -> Answer<'a, RightsRecord> {
-        let name = &asked.name;
-        let (field, key) = match asked.kind {
-            RightsKind::User => ("user", RecordKey::client(name)),
-            RightsKind::Group => ("group", RecordKey::group(name)),
-            RightsKind::Role => ("role", RecordKey::role(name)),
-        };
-        self.answer(broker, |state| {
-            let spec = match state.policy.get(&key).map(|record| &**record) {
-                Some(Record::Client(it)) => json!({"name": name, "disabled": it.disabled,
-                    "client_ids": Vec::from_iter(it.client_ids.iter().map(ToString::to_string)),
-                    "roles": it.roles, "groups": it.groups}),
-                Some(Record::Group(it)) => json!({"name": name, "roles": it.roles}),
-                Some(Record::Role(it)) => {
-                    let acls = it.acls.iter().map(|acl| {
-                        let action = ACL_ACTIONS.iter().find(|it| it.1 == acl.acl_type);
-                        json!({"action": action.map(|it| it.0), "topic": acl.topic,
-                            "allow": acl.allow, "priority": acl.priority})
-                    });
-                    json!({"name": name, "acls": Vec::from_iter(acls)})
-                }
-                _ => return Err(ErrorBody::new(Reason::NotFound, "no such record")),
-            };
-            let record = json!({field: spec, "owner": "operator", "origin": "", "editable": false,
-                "version": "", "logins": [], "users": [], "groups": [], "more": false,
-                "manifest": ""});
-            Ok(serde_json::from_value(record).expect("a record"))
-        })
-    }
-
-    fn change_policy<'a>(
-        &'a self,
-        broker: &'a BrokerEndpoint,
-        change: &'a PolicyChange,
-    ) -> Answer<'a, PolicyChangeApplied> {
-        self.answer(broker, |state| {
-            if state.leader.is_none() {
-                return Err(ErrorBody::new(Reason::Unavailable, "no leader; try again"));
-            }
-            if state.is_policy_refused {
-                return Err(ErrorBody::new(Reason::BadRequest, "not such a policy"));
-            }
-            if change.upserts.iter().any(|record| state.foreign.contains(&record.key())) {
-                return Err(ErrorBody::new(
-                    Reason::OwnedByAnother,
-                    "dynamic security has the name",
-                ));
-            }
-            let applied = state.policy.apply(change).map_err(|error| {
-                let revision = Some(state.policy.revision().to_string());
-                ErrorBody {
-                    revision,
-                    ..ErrorBody::new(Reason::RevisionMismatch, error.to_string())
-                }
-            })?;
-            if state.feature_level >= OWNED_RECORDS_LEVEL {
-                state.provenance.extend(change.provenance.clone());
-            }
-            state.commit(applied);
-            state.changes.push(format!(
-                "policy +{} -{}",
-                change.upserts.len(),
-                change.removals.len()
-            ));
-            Ok(PolicyChangeApplied {
-                revision: state.policy.revision().to_string(),
-                log_index: state.log_index,
-            })
-        })
-    }
-
-    fn revoke<'a>(
-        &'a self,
-        broker: &'a BrokerEndpoint,
-        request: &'a RevokeRequest,
-    ) -> Answer<'a, Revoked> {
-        let now = jiff::Timestamp::now().as_second();
-        self.answer(broker, |state| state.revoked.revoke(&request.certificates, now))
-    }
-
-    fn revocations<'a>(
-        &'a self,
-        broker: &'a BrokerEndpoint,
-        query: &'a ListQuery,
-    ) -> Answer<'a, ListChanges> {
-        self.answer(broker, |state| Ok(query.answer(&state.revoked.records)))
-    }
-
-    fn bootstrap<'a>(
-        &'a self,
-        broker: &'a BrokerEndpoint,
-        request: &'a BootstrapRequest,
-    ) -> Answer<'a, MembershipChanged> {
-        self.answer(broker, |state| {
-            if !state.members.is_empty() {
-                return Err(ErrorBody::new(Reason::AlreadyInitialised, "there is a cluster"));
-            }
-            state.set_member(request.node_id, true);
-            state.changes.push(format!("bootstrap {}", broker.name));
-            Ok(state.membership())
-        })
     }
 
     fn add_learner<'a>(
@@ -209,26 +87,109 @@ impl BrokerAdmin for FakeBrokers {
         })
     }
 
-    fn transfer<'a>(
-        &'a self,
-        broker: &'a BrokerEndpoint,
-        request: &'a TransferRequest,
-    ) -> Answer<'a, TransferAccepted> {
-        self.answer(broker, |state| {
+    handlers! { |state, broker|
+        policy_owners(keys: [RecordKey]) -> Vec<Ownership> {
+            let owned = keys.iter().filter(|key| state.foreign.contains(key)).cloned();
+            Ok(owned
+                .map(|key| Ownership { key, owner: Owner::Dynsec, origin: String::new() })
+                .collect())
+        }
+
+        policy_records(keys: [RecordKey]) -> Vec<Record> {
+            let found = keys.iter().filter_map(|key| state.policy.get(key));
+            Ok(found.map(|record| Record::clone(record)).collect())
+        }
+
+        access_record(asked: RightsName) -> RightsRecord {
+            let name = &asked.name;
+            let (field, key) = match asked.kind {
+                RightsKind::User => ("user", RecordKey::client(name)),
+                RightsKind::Group => ("group", RecordKey::group(name)),
+                RightsKind::Role => ("role", RecordKey::role(name)),
+            };
+            let spec = match state.policy.get(&key).map(|record| &**record) {
+                Some(Record::Client(it)) => json!({"name": name, "disabled": it.disabled,
+                    "client_ids": Vec::from_iter(it.client_ids.iter().map(ToString::to_string)),
+                    "roles": it.roles, "groups": it.groups}),
+                Some(Record::Group(it)) => json!({"name": name, "roles": it.roles}),
+                Some(Record::Role(it)) => {
+                    let acls = it.acls.iter().map(|acl| {
+                        let action = ACL_ACTIONS.iter().find(|it| it.1 == acl.acl_type);
+                        json!({"action": action.map(|it| it.0), "topic": acl.topic,
+                            "allow": acl.allow, "priority": acl.priority})
+                    });
+                    json!({"name": name, "acls": Vec::from_iter(acls)})
+                }
+                _ => return Err(ErrorBody::new(Reason::NotFound, "no such record")),
+            };
+            let record = json!({field: spec, "owner": "operator", "origin": "", "editable": false,
+                "version": "", "logins": [], "users": [], "groups": [], "more": false,
+                "manifest": ""});
+            Ok(serde_json::from_value(record).expect("a record"))
+        }
+
+        change_policy(change: PolicyChange) -> PolicyChangeApplied {
+            if state.leader.is_none() {
+                return Err(ErrorBody::new(Reason::Unavailable, "no leader; try again"));
+            }
+            if state.is_policy_refused {
+                return Err(ErrorBody::new(Reason::BadRequest, "not such a policy"));
+            }
+            if change.upserts.iter().any(|record| state.foreign.contains(&record.key())) {
+                return Err(ErrorBody::new(
+                    Reason::OwnedByAnother,
+                    "dynamic security has the name",
+                ));
+            }
+            let applied = state.policy.apply(change).map_err(|error| {
+                let revision = Some(state.policy.revision().to_string());
+                ErrorBody {
+                    revision,
+                    ..ErrorBody::new(Reason::RevisionMismatch, error.to_string())
+                }
+            })?;
+            if state.feature_level >= OWNED_RECORDS_LEVEL {
+                state.provenance.extend(change.provenance.clone());
+            }
+            state.commit(applied);
+            state.changes.push(format!(
+                "policy +{} -{}",
+                change.upserts.len(),
+                change.removals.len()
+            ));
+            Ok(PolicyChangeApplied {
+                revision: state.policy.revision().to_string(),
+                log_index: state.log_index,
+            })
+        }
+
+        revoke(request: RevokeRequest) -> Revoked {
+            let now = jiff::Timestamp::now().as_second();
+            state.revoked.revoke(&request.certificates, now)
+        }
+
+        revocations(query: ListQuery) -> ListChanges {
+            Ok(query.answer(&state.revoked.records))
+        }
+
+        bootstrap(request: BootstrapRequest) -> MembershipChanged {
+            if !state.members.is_empty() {
+                return Err(ErrorBody::new(Reason::AlreadyInitialised, "there is a cluster"));
+            }
+            state.set_member(request.node_id, true);
+            state.changes.push(format!("bootstrap {}", broker.name));
+            Ok(state.membership())
+        }
+
+        transfer(request: TransferRequest) -> TransferAccepted {
             let to = request.to.unwrap_or_default();
             state.leader = Some(to);
             let name = state.name_of(to);
             state.changes.push(format!("transfer {name}"));
             Ok(TransferAccepted { to })
-        })
-    }
+        }
 
-    fn move_clients<'a>(
-        &'a self,
-        broker: &'a BrokerEndpoint,
-        request: &'a MoveRequest,
-    ) -> Answer<'a, MoveStatus> {
-        self.answer(broker, |state| {
+        move_clients(request: MoveRequest) -> MoveStatus {
             let brokers = state.brokers.len() as u64;
             let spread = if state.spreads_clients { request.clients / brokers } else { 0 };
             state.brokers.values_mut().for_each(|other| other.connections += spread);
@@ -239,27 +200,15 @@ impl BrokerAdmin for FakeBrokers {
             found.moves.moved += request.clients;
             found.moves.note = request.note.clone().or(found.moves.note.take());
             Ok(found.moves.clone())
-        })
-    }
+        }
 
-    fn diagnosis<'a>(
-        &'a self,
-        broker: &'a BrokerEndpoint,
-        report: &'a DiagnosisReport,
-    ) -> Answer<'a, IgnoredAny> {
-        self.answer(broker, |state| {
+        diagnosis(report: DiagnosisReport) -> IgnoredAny {
             state.diagnoses.push(report.clone());
             // They answer as brokers of 0.1.0 do, which must be no fault.
             Err(ErrorBody::new(Reason::NotFound, "no such path"))
-        })
-    }
+        }
 
-    fn drain<'a>(
-        &'a self,
-        broker: &'a BrokerEndpoint,
-        request: &'a DrainRequest,
-    ) -> Answer<'a, DrainStatus> {
-        self.answer(broker, |state| {
+        drain(request: DrainRequest) -> DrainStatus {
             let Some(found) = state.brokers.get_mut(&broker.name) else {
                 return Err(ErrorBody::new(Reason::NotFound, "no such broker"));
             };
@@ -273,6 +222,6 @@ impl BrokerAdmin for FakeBrokers {
             let what = if request.enabled { "drain" } else { "end drain" };
             state.changes.push(format!("{what} {}", broker.name));
             Ok(drain)
-        })
+        }
     }
 }
