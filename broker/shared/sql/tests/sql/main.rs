@@ -7,6 +7,7 @@ mod manual;
 mod schemas;
 mod statements;
 mod templates;
+mod wire;
 
 use broker_sql::{Context, Message, Properties, Query, Row};
 
