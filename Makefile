@@ -39,7 +39,7 @@ OLDEST  := ad1a8324
 # The parts of `make verify`.
 CHECKS := $(addprefix check-,format clippy sdk console without-drivers rustdoc tree compatibility licences charts workflows go)
 
-.PHONY: $(CHECKS) help build build-quick run example-fleet example-pipeline example-bridge example-schemas example-extension example-stream test test-full test-console screenshot test-tools test-previous test-confined test-long sim chaos fuzz e2e e2e-pki bench bench-instructions bench-micro verify fix crds images push images-multiarch push-multiarch arm-test chart deb install-test clean
+.PHONY: $(CHECKS) help build build-quick run example-fleet example-pipeline example-bridge example-schemas example-extension example-stream test test-full test-console screenshot test-tools test-previous test-confined test-long sim chaos fuzz e2e e2e-pki bench bench-instructions bench-micro verify fix docs crds images push images-multiarch push-multiarch arm-test chart deb install-test clean
 
 help: ## what there is
 	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 25
@@ -187,6 +187,9 @@ fix: ## format, and write the generated files anew
 	$(TARGET)/debug/xtask reference
 	@if command -v helm >/dev/null; then ./charts/golden.sh; fi
 	@if [ -d $(CONSOLE)/node_modules ]; then npm run --silent fix --prefix $(CONSOLE); fi
+
+docs: ## the manual as a searchable site, in target/docs/book
+	./docs/build.sh $(TARGET)/docs
 
 crds: ## write the CRDs in crds/ and in the chart from the Rust types
 	$(CARGO) xtask crds
