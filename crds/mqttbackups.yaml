@@ -228,11 +228,14 @@ spec:
                       type: "string"
                     failures:
                       description: "The number of failures since the last success."
+                      maximum: 4294967295.0
                       minimum: 0.0
                       type: "integer"
                     generation:
                       description: "The generation of the spec at its start."
                       format: "int64"
+                      maximum: 9.223372036854775e+18
+                      minimum: -9.223372036854775e+18
                       type: "integer"
                     request:
                       description: "The annotation `mqtt.dunlin.io/run` at its start."
@@ -262,6 +265,8 @@ spec:
                       observedGeneration:
                         description: "observedGeneration represents the .metadata.generation that the condition was set based upon. For instance, if .metadata.generation is currently 12, but the .status.conditions[x].observedGeneration is 9, the condition is out of date with respect to the current state of the instance."
                         format: "int64"
+                        maximum: 9.223372036854775e+18
+                        minimum: -9.223372036854775e+18
                         type: "integer"
                       reason:
                         description: "reason contains a programmatic identifier indicating the reason for the condition's last transition. Producers of specific condition types may define expected values and meanings for this field, and whether the values are considered a guaranteed API. The value should be a CamelCase string. This field may not be empty."
@@ -292,6 +297,7 @@ spec:
                       type: "string"
                     bytes:
                       description: "Its size."
+                      maximum: 9.223372036854775e+18
                       minimum: 0.0
                       type: "integer"
                     name:
@@ -314,6 +320,8 @@ spec:
                   default: -1
                   description: "The generation of the spec that this status speaks about."
                   format: "int64"
+                  maximum: 9.223372036854775e+18
+                  minimum: -9.223372036854775e+18
                   type: "integer"
               type: "object"
           required:

@@ -301,6 +301,8 @@ spec:
                   default: 0
                   description: "Extensions run from the lowest order to the highest, and then by name."
                   format: "int32"
+                  maximum: 2147483647.0
+                  minimum: -2147483648.0
                   type: "integer"
                 secretRef:
                   description: "A Secret with up to 64 entries, which the module can read by their keys."
@@ -402,6 +404,7 @@ spec:
               properties:
                 calls:
                   description: "Calls of its hooks."
+                  maximum: 9.223372036854775e+18
                   minimum: 0.0
                   type: "integer"
                 conditions:
@@ -419,6 +422,8 @@ spec:
                       observedGeneration:
                         description: "observedGeneration represents the .metadata.generation that the condition was set based upon. For instance, if .metadata.generation is currently 12, but the .status.conditions[x].observedGeneration is 9, the condition is out of date with respect to the current state of the instance."
                         format: "int64"
+                        maximum: 9.223372036854775e+18
+                        minimum: -9.223372036854775e+18
                         type: "integer"
                       reason:
                         description: "reason contains a programmatic identifier indicating the reason for the condition's last transition. Producers of specific condition types may define expected values and meanings for this field, and whether the values are considered a guaranteed API. The value should be a CamelCase string. This field may not be empty."
@@ -445,6 +450,7 @@ spec:
                   type: "string"
                 failures:
                   description: "Calls that failed."
+                  maximum: 9.223372036854775e+18
                   minimum: 0.0
                   type: "integer"
                 hooks:
@@ -459,9 +465,12 @@ spec:
                   default: -1
                   description: "The generation of the spec that this status describes."
                   format: "int64"
+                  maximum: 9.223372036854775e+18
+                  minimum: -9.223372036854775e+18
                   type: "integer"
                 refusals:
                   description: "Calls that refused something."
+                  maximum: 9.223372036854775e+18
                   minimum: 0.0
                   type: "integer"
                 revision:

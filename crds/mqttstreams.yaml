@@ -189,6 +189,7 @@ spec:
               properties:
                 bytes:
                   description: "Their size on each broker."
+                  maximum: 9.223372036854775e+18
                   minimum: 0.0
                   type: "integer"
                 conditions:
@@ -206,6 +207,8 @@ spec:
                       observedGeneration:
                         description: "observedGeneration represents the .metadata.generation that the condition was set based upon. For instance, if .metadata.generation is currently 12, but the .status.conditions[x].observedGeneration is 9, the condition is out of date with respect to the current state of the instance."
                         format: "int64"
+                        maximum: 9.223372036854775e+18
+                        minimum: -9.223372036854775e+18
                         type: "integer"
                       reason:
                         description: "reason contains a programmatic identifier indicating the reason for the condition's last transition. Producers of specific condition types may define expected values and meanings for this field, and whether the values are considered a guaranteed API. The value should be a CamelCase string. This field may not be empty."
@@ -234,18 +237,22 @@ spec:
                     properties:
                       givenUp:
                         description: "Messages that it gave up on after their last try."
+                        maximum: 9.223372036854775e+18
                         minimum: 0.0
                         type: "integer"
                       "lag":
                         description: "The messages after its position, and those that wait for an acknowledgement."
+                        maximum: 9.223372036854775e+18
                         minimum: 0.0
                         type: "integer"
                       members:
                         description: "Its members."
+                        maximum: 9.223372036854775e+18
                         minimum: 0.0
                         type: "integer"
                       missed:
                         description: "Messages that retention removed before the group had them."
+                        maximum: 9.223372036854775e+18
                         minimum: 0.0
                         type: "integer"
                       name:
@@ -261,12 +268,15 @@ spec:
                   type: "array"
                 messages:
                   description: "The messages that it holds."
+                  maximum: 9.223372036854775e+18
                   minimum: 0.0
                   type: "integer"
                 observedGeneration:
                   default: -1
                   description: "The generation of the spec that this status describes."
                   format: "int64"
+                  maximum: 9.223372036854775e+18
+                  minimum: -9.223372036854775e+18
                   type: "integer"
                 oldest:
                   description: "When the oldest of them arrived."
@@ -274,6 +284,7 @@ spec:
                   type: "string"
                 refused:
                   description: "Messages that it has refused for lack of room."
+                  maximum: 9.223372036854775e+18
                   minimum: 0.0
                   type: "integer"
                 revision:

@@ -60,7 +60,7 @@ spec:
                       description: "By a password."
                       properties:
                         hashSecretRef:
-                          description: "As `secretRef`, for a password of which only the hash is known: `$7$`, `$6$` or `$argon2id$`,\nas Mosquitto writes them. The user's own Secret then holds no password."
+                          description: "As `secretRef`, for a password of which only the hash is known: bcrypt, Argon2, PBKDF2, or\nMosquitto's `$7$` and `$6$`. The user's own Secret then holds no password."
                           properties:
                             "key":
                               description: "The key within the Secret."
@@ -298,6 +298,8 @@ spec:
                       observedGeneration:
                         description: "observedGeneration represents the .metadata.generation that the condition was set based upon. For instance, if .metadata.generation is currently 12, but the .status.conditions[x].observedGeneration is 9, the condition is out of date with respect to the current state of the instance."
                         format: "int64"
+                        maximum: 9.223372036854775e+18
+                        minimum: -9.223372036854775e+18
                         type: "integer"
                       reason:
                         description: "reason contains a programmatic identifier indicating the reason for the condition's last transition. Producers of specific condition types may define expected values and meanings for this field, and whether the values are considered a guaranteed API. The value should be a CamelCase string. This field may not be empty."
@@ -323,6 +325,8 @@ spec:
                   default: -1
                   description: "The generation of the spec that this status speaks about."
                   format: "int64"
+                  maximum: 9.223372036854775e+18
+                  minimum: -9.223372036854775e+18
                   type: "integer"
                 revision:
                   description: "The policy revision that first held this generation, short."

@@ -145,6 +145,26 @@ spec:
                                   rule: "!self.matches('[\\\\x00-\\\\x1f\\\\x7f-\\\\x{9f}]')"
                             maxItems: 32
                             type: "array"
+                          identity:
+                            description: "Takes the user name from a Subject Alternative Name, or from one of several Common Names."
+                            properties:
+                              field:
+                                description: "The kind of name. If the certificate has several, the first that matches `pattern` is used."
+                                enum:
+                                  - "CommonName"
+                                  - "LastCommonName"
+                                  - "DNS"
+                                  - "URI"
+                                  - "Email"
+                                type: "string"
+                              pattern:
+                                description: "The form of the name, with one `*` for the part that becomes the user name, such as\n`spiffe://example.org/device/*`; default: `*`, the whole name."
+                                maxLength: 2048
+                                minLength: 1
+                                type: "string"
+                            required:
+                              - "field"
+                            type: "object"
                           issuerRef:
                             description: "The cert-manager issuer of this CA, which MqttUsers may then name in `x509.issuerRef`. The source admits only\nthose users, each with its own key, and no other holder of a certificate."
                             properties:
@@ -1332,10 +1352,11 @@ spec:
                               message: "must be a URL without credentials, as in https://login.example/mqtt"
                               rule: "self.matches('^https?://[^/?@ ]+([/?][!-~]*)?$')"
                         roles:
+                          default: {}
                           description: "The groups of each role. A person gets the highest role that fits, and is refused without one."
                           properties:
                             administrator:
-                              description: "The groups whose members may do everything."
+                              description: "Administrators may do everything."
                               items:
                                 maxLength: 256
                                 minLength: 1
@@ -1343,7 +1364,7 @@ spec:
                               maxItems: 64
                               type: "array"
                             operator:
-                              description: "The groups whose members also see payloads, and act on clients and messages."
+                              description: "Operators also see payloads, and act on clients and messages."
                               items:
                                 maxLength: 256
                                 minLength: 1
@@ -1351,7 +1372,7 @@ spec:
                               maxItems: 64
                               type: "array"
                             viewer:
-                              description: "The groups whose members look, and see no payloads."
+                              description: "Viewers have read-only access, without payloads."
                               items:
                                 maxLength: 256
                                 minLength: 1
@@ -1420,14 +1441,43 @@ spec:
                           maxLength: 256
                           minLength: 1
                           type: "string"
+                        users:
+                          description: "The individual users of each role, by the value of `usernameClaim`. An email address counts only\nif the provider has verified it."
+                          properties:
+                            administrator:
+                              description: "Administrators may do everything."
+                              items:
+                                maxLength: 256
+                                minLength: 1
+                                type: "string"
+                              maxItems: 64
+                              type: "array"
+                            operator:
+                              description: "Operators also see payloads, and act on clients and messages."
+                              items:
+                                maxLength: 256
+                                minLength: 1
+                                type: "string"
+                              maxItems: 64
+                              type: "array"
+                            viewer:
+                              description: "Viewers have read-only access, without payloads."
+                              items:
+                                maxLength: 256
+                                minLength: 1
+                                type: "string"
+                              maxItems: 64
+                              type: "array"
+                          type: "object"
                       required:
                         - "clientID"
                         - "issuer"
-                        - "roles"
                       type: "object"
                     port:
                       description: "The port of the brokers and of the Service; default: 8445, and any free one in laptop mode."
                       format: "int32"
+                      maximum: 2147483647.0
+                      minimum: -2147483648.0
                       type: "integer"
                     protocol:
                       default: "https"
@@ -1635,6 +1685,8 @@ spec:
                       default: 8444
                       description: "The HTTPS port."
                       format: "int32"
+                      maximum: 2147483647.0
+                      minimum: -2147483648.0
                       type: "integer"
                     service:
                       default:
@@ -1835,6 +1887,8 @@ spec:
                       port:
                         description: "The port of the brokers and of the Service."
                         format: "int32"
+                        maximum: 2147483647.0
+                        minimum: -2147483648.0
                         type: "integer"
                       protocol:
                         description: "What is spoken: MQTT, MQTT in WebSocket messages on any path (ws, wss), or HTTP requests that\npublish (http, https). Default: `mqtts`."
@@ -1874,6 +1928,14 @@ spec:
                           -
                             message: "nodePort needs service.type NodePort or LoadBalancer"
                             rule: "!has(self.nodePort) || (has(self.type) && self.type != 'ClusterIP')"
+                      tlsRecordBytesMax:
+                        description: "The most plaintext in a TLS record that a broker sends, in bytes; default: 16384. A client can ask for less."
+                        maximum: 16384.0
+                        minimum: 512.0
+                        type: "integer"
+                      tlsSessionTickets:
+                        description: "Whether TLS session tickets are issued and accepted; default: true."
+                        type: "boolean"
                     required:
                       - "name"
                       - "port"
@@ -2133,6 +2195,8 @@ spec:
                   default: 3
                   description: "How many brokers: 1, or 3 to 15. Each serves clients and keeps a copy of all state; how many\nof them vote is said by `voters`."
                   format: "int32"
+                  maximum: 2147483647.0
+                  minimum: -2147483648.0
                   type: "integer"
                   x-kubernetes-validations:
                     -
@@ -2416,21 +2480,25 @@ spec:
                             admin:
                               description: "Raise it to replace the CA of the certificates for the admin API."
                               format: "int32"
+                              maximum: 2147483647.0
                               minimum: 0.0
                               type: "integer"
                             client:
                               description: "Raise it to replace the CA of devices' certificates."
                               format: "int32"
+                              maximum: 2147483647.0
                               minimum: 0.0
                               type: "integer"
                             enrolment:
                               description: "Raise it to replace the enrolment CA that the operator made."
                               format: "int32"
+                              maximum: 2147483647.0
                               minimum: 0.0
                               type: "integer"
                             peer:
                               description: "Raise it to replace the CA of the certificates between brokers."
                               format: "int32"
+                              maximum: 2147483647.0
                               minimum: 0.0
                               type: "integer"
                             replaceLost:
@@ -2457,11 +2525,13 @@ spec:
                             root:
                               description: "Raise it to replace the root and all intermediates."
                               format: "int32"
+                              maximum: 2147483647.0
                               minimum: 0.0
                               type: "integer"
                             server:
                               description: "Raise it to replace the CA of the brokers' certificate for clients."
                               format: "int32"
+                              maximum: 2147483647.0
                               minimum: 0.0
                               type: "integer"
                             trustedRoot:
@@ -2659,6 +2729,8 @@ spec:
                 voters:
                   description: "How many of the brokers vote: 1, 3, 5 or 7; default: 3, or 1 with one replica. A message\ncounts as kept when most voters have it on disk. The others follow: with a copy of all state,\nand a vote as soon as a voter is taken away or stays away for five minutes."
                   format: "int32"
+                  maximum: 2147483647.0
+                  minimum: -2147483648.0
                   type: "integer"
                   x-kubernetes-validations:
                     -
@@ -2709,6 +2781,8 @@ spec:
                           rotation:
                             description: "The counter that it was made for. A higher one replaces it."
                             format: "int64"
+                            maximum: 9.223372036854775e+18
+                            minimum: -9.223372036854775e+18
                             type: "integer"
                           state:
                             default: ""
@@ -2745,6 +2819,8 @@ spec:
                       connections:
                         description: "How many MQTT clients are connected to it."
                         format: "int64"
+                        maximum: 9.223372036854775e+18
+                        minimum: -9.223372036854775e+18
                         type: "integer"
                       name:
                         default: ""
@@ -2794,6 +2870,8 @@ spec:
                       observedGeneration:
                         description: "observedGeneration represents the .metadata.generation that the condition was set based upon. For instance, if .metadata.generation is currently 12, but the .status.conditions[x].observedGeneration is 9, the condition is out of date with respect to the current state of the instance."
                         format: "int64"
+                        maximum: 9.223372036854775e+18
+                        minimum: -9.223372036854775e+18
                         type: "integer"
                       reason:
                         description: "reason contains a programmatic identifier indicating the reason for the condition's last transition. Producers of specific condition types may define expected values and meanings for this field, and whether the values are considered a guaranteed API. The value should be a CamelCase string. This field may not be empty."
@@ -2818,6 +2896,8 @@ spec:
                 connections:
                   description: "How many MQTT clients are connected to all brokers."
                   format: "int64"
+                  maximum: 9.223372036854775e+18
+                  minimum: -9.223372036854775e+18
                   type: "integer"
                 consoleURLs:
                   description: "Where the console's own port is: the Service of `spec.console`, or each broker in laptop mode."
@@ -2842,6 +2922,8 @@ spec:
                 featureLevel:
                   description: "The feature level of the cluster's data. It never falls, and a version that doesn't support it\ncan't run here."
                   format: "int64"
+                  maximum: 9.223372036854775e+18
+                  minimum: -9.223372036854775e+18
                   type: "integer"
                 founded:
                   description: "Whether the brokers' group was founded: from then on a broker with an empty disk joins it."
@@ -2850,6 +2932,8 @@ spec:
                   default: -1
                   description: "The generation of the spec that this status speaks about."
                   format: "int64"
+                  maximum: 9.223372036854775e+18
+                  minimum: -9.223372036854775e+18
                   type: "integer"
                 operatorDownBudget:
                   description: "What would break first, and when, if the operator stopped now."
@@ -2898,11 +2982,15 @@ spec:
                       default: 0
                       description: "How many rules it holds."
                       format: "int64"
+                      maximum: 9.223372036854775e+18
+                      minimum: -9.223372036854775e+18
                       type: "integer"
                     users:
                       default: 0
                       description: "How many users it holds."
                       format: "int64"
+                      maximum: 9.223372036854775e+18
+                      minimum: -9.223372036854775e+18
                       type: "integer"
                   type: "object"
                 readyBrokers:
@@ -2911,6 +2999,8 @@ spec:
                 replicas:
                   description: "How many brokers there are."
                   format: "int32"
+                  maximum: 2147483647.0
+                  minimum: -2147483648.0
                   type: "integer"
                 selector:
                   description: "The label selector of the brokers' pods, for autoscalers."
@@ -2918,6 +3008,8 @@ spec:
                 supportedFeatureLevel:
                   description: "The highest feature level that every broker supports. The level rises to it unless it is held."
                   format: "int64"
+                  maximum: 9.223372036854775e+18
+                  minimum: -9.223372036854775e+18
                   type: "integer"
                 targetVersion:
                   description: "The version that the brokers are being brought to; absent when they all run it."

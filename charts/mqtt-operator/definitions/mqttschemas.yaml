@@ -68,10 +68,12 @@ spec:
                       type: "boolean"
                     messagesMax:
                       description: "Every message after so many fails."
+                      maximum: 9.223372036854775e+18
                       minimum: 0.0
                       type: "integer"
                     messagesMin:
                       description: "A connection that ends with fewer messages counts as a failure."
+                      maximum: 9.223372036854775e+18
                       minimum: 0.0
                       type: "integer"
                   type: "object"
@@ -249,6 +251,8 @@ spec:
                       observedGeneration:
                         description: "observedGeneration represents the .metadata.generation that the condition was set based upon. For instance, if .metadata.generation is currently 12, but the .status.conditions[x].observedGeneration is 9, the condition is out of date with respect to the current state of the instance."
                         format: "int64"
+                        maximum: 9.223372036854775e+18
+                        minimum: -9.223372036854775e+18
                         type: "integer"
                       reason:
                         description: "reason contains a programmatic identifier indicating the reason for the condition's last transition. Producers of specific condition types may define expected values and meanings for this field, and whether the values are considered a guaranteed API. The value should be a CamelCase string. This field may not be empty."
@@ -272,10 +276,12 @@ spec:
                   x-kubernetes-list-type: "map"
                 failed:
                   description: "All failures."
+                  maximum: 9.223372036854775e+18
                   minimum: 0.0
                   type: "integer"
                 flagged:
                   description: "Flagged messages that wait for review."
+                  maximum: 9.223372036854775e+18
                   minimum: 0.0
                   type: "integer"
                 lastFailure:
@@ -308,9 +314,12 @@ spec:
                   default: -1
                   description: "The generation of the spec that this status describes."
                   format: "int64"
+                  maximum: 9.223372036854775e+18
+                  minimum: -9.223372036854775e+18
                   type: "integer"
                 passed:
                   description: "Messages that passed."
+                  maximum: 9.223372036854775e+18
                   minimum: 0.0
                   type: "integer"
                 revision:
@@ -327,10 +336,12 @@ spec:
                         type: "string"
                       passed:
                         description: "Messages that passed by it."
+                        maximum: 9.223372036854775e+18
                         minimum: 0.0
                         type: "integer"
                       version:
                         description: "Its number."
+                        maximum: 4294967295.0
                         minimum: 0.0
                         type: "integer"
                     required:

@@ -651,6 +651,8 @@ spec:
                       observedGeneration:
                         description: "observedGeneration represents the .metadata.generation that the condition was set based upon. For instance, if .metadata.generation is currently 12, but the .status.conditions[x].observedGeneration is 9, the condition is out of date with respect to the current state of the instance."
                         format: "int64"
+                        maximum: 9.223372036854775e+18
+                        minimum: -9.223372036854775e+18
                         type: "integer"
                       reason:
                         description: "reason contains a programmatic identifier indicating the reason for the condition's last transition. Producers of specific condition types may define expected values and meanings for this field, and whether the values are considered a guaranteed API. The value should be a CamelCase string. This field may not be empty."
@@ -674,18 +676,22 @@ spec:
                   x-kubernetes-list-type: "map"
                 deadLetters:
                   description: "Dead letters that can be sent again."
+                  maximum: 9.223372036854775e+18
                   minimum: 0.0
                   type: "integer"
                 delivered:
                   description: "Messages that the targets took. A sink counts rows."
+                  maximum: 9.223372036854775e+18
                   minimum: 0.0
                   type: "integer"
                 dropped:
                   description: "Messages that the full queue dropped."
+                  maximum: 9.223372036854775e+18
                   minimum: 0.0
                   type: "integer"
                 failed:
                   description: "Messages that were refused for good. A sink counts rows."
+                  maximum: 9.223372036854775e+18
                   minimum: 0.0
                   type: "integer"
                 lastError:
@@ -693,12 +699,15 @@ spec:
                   type: "string"
                 matched:
                   description: "Messages for which a rule's SQL gave a row."
+                  maximum: 9.223372036854775e+18
                   minimum: 0.0
                   type: "integer"
                 observedGeneration:
                   default: -1
                   description: "The generation of the spec that this status describes."
                   format: "int64"
+                  maximum: 9.223372036854775e+18
+                  minimum: -9.223372036854775e+18
                   type: "integer"
                 oldestWaiting:
                   description: "When the oldest of them arrived."
@@ -709,10 +718,12 @@ spec:
                   type: "string"
                 streamLag:
                   description: "Messages of a rule's stream that it has not read yet."
+                  maximum: 9.223372036854775e+18
                   minimum: 0.0
                   type: "integer"
                 waiting:
                   description: "Messages in the queue."
+                  maximum: 9.223372036854775e+18
                   minimum: 0.0
                   type: "integer"
               type: "object"
