@@ -6,7 +6,7 @@ export default defineConfig({
   // Each file starts three brokers.
   workers: 1,
   forbidOnly: true,
-  // The limits only end a test that hangs. A busy machine may be slow.
+  // Generous timeouts: they catch hung tests, not slow ones.
   timeout: 300_000,
   expect: { timeout: 60_000 },
   reporter: "list",
@@ -14,7 +14,7 @@ export default defineConfig({
     viewport: { width: 1440, height: 900 },
     actionTimeout: 60_000,
     screenshot: "only-on-failure",
-    // The login service has a certificate of its own.
+    // The OIDC provider uses a self-signed certificate.
     ignoreHTTPSErrors: true,
     launchOptions: {
       executablePath: process.env.CHROMIUM,

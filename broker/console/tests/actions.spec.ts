@@ -1,4 +1,4 @@
-// What the page does, real clients feel. And each role sees and does only its part.
+// Tests the effect of console actions on real clients, and each role's permissions.
 
 import { once } from "node:events";
 import type { EventEmitter } from "node:stream";
@@ -42,7 +42,7 @@ function next(client: unknown, event: string) {
   return once(client as EventEmitter, event);
 }
 
-test("a client on another broker is disconnected, banned and let in again", async ({ page }) => {
+test("disconnects, bans and unbans a client on another broker", async ({ page }) => {
   const client = await cluster().connect("pump-1", DURABLE, 1);
   await cluster().open(page, "/client?id=pump-1", "operator");
   await button(page, "Disconnect").click();
@@ -53,25 +53,25 @@ test("a client on another broker is disconnected, banned and let in again", asyn
   await retried(() => expect(cluster().tryToConnect("pump-1", {}, 2)).rejects.toThrow(/Banned/));
   await expect(row(card(page, "Timeline"), "Refused")).toContainText(/banned.*fleet-2/s);
   await page.goto(`${cluster().url()}#/clients/bans`);
-  await button(row(page, "floods"), "Lift").click();
-  await expect(page.getByText("Nobody is banned")).toBeVisible();
+  await button(row(page, "floods"), "Unban").click();
+  await expect(page.getByText("No banned clients")).toBeVisible();
   await cluster().connect("pump-1", DURABLE, 2);
 });
 
-test("the timeline names the connection that took over", async ({ page }) => {
+test("the timeline identifies the connection that took over a session", async ({ page }) => {
   await cluster().connect("twin", {}, 1);
   await cluster().connect("twin", {}, 2);
   await cluster().open(page, "/client?id=twin");
   await expect(row(card(page, "Timeline"), "Taken over")).toContainText(/by 127\.0\.0\.1:\d+ on fleet-2/);
 });
 
-test("a subscription and an absent session are deleted", async ({ page }) => {
+test("deletes a subscription and an offline session", async ({ page }) => {
   const client = await cluster().connect("sleeper", DURABLE, 1);
   await client.subscribeAsync(["keep/#", "drop/#"], { qos: 1 });
   await client.endAsync();
   await cluster().open(page, "/client?id=sleeper", "operator");
   const filters = card(page, "Subscriptions");
-  await button(row(filters, "drop/#"), "Delete the subscription").click();
+  await button(row(filters, "drop/#"), "Delete subscription").click();
   await answer(page, "Delete");
   await expect(row(filters, "drop/#")).toBeHidden();
   await expect(row(filters, "keep/#")).toBeVisible();
@@ -80,7 +80,7 @@ test("a subscription and an absent session are deleted", async ({ page }) => {
   await expect(page.getByText("No broker has a session")).toBeVisible();
 });
 
-test("the page publishes and subscribes, and deletes what is retained or delayed", async ({ page }) => {
+test("publishes, subscribes, and deletes retained and delayed messages", async ({ page }) => {
   const client = await cluster().connect("talker", {}, 2);
   await client.subscribeAsync("from/page", { qos: 1 });
   await cluster().open(page, "/topics/messages?filter=from/%2B", "operator");
@@ -102,19 +102,19 @@ test("the page publishes and subscribes, and deletes what is retained or delayed
     await expect(page.getByRole("dialog")).toContainText(text);
     await expectUsable(page, `dialog-${list}`);
     await page.keyboard.press("Escape");
-    await button(row(page, topic), "Delete the message").click();
+    await button(row(page, topic), "Delete message").click();
     await answer(page, "Delete");
     await expect(page.getByText(`No ${list} messages`)).toBeVisible();
   }
 });
 
-test("a user and a role that are made here are in force, and a trace names the rule", async ({ page }) => {
+test("a new user and role take effect, and a trace shows the matching ACL", async ({ page }) => {
   await cluster().open(page, "/rights/roles");
   await button(page, "Add a role").click();
   await answer(page, "Save", { Name: "own-topics", Topic: "own/%u/#" });
-  await page.getByRole("link", { name: "Users" }).click();
+  await page.getByRole("link", { name: "Users", exact: true }).click();
   await button(page, "Add a user").click();
-  await answer(page, "Save", { Name: "ada", Password: "lovelace", "Roles, one a line": "own-topics" });
+  await answer(page, "Save", { Name: "ada", Password: "lovelace", "Roles (one per line)": "own-topics" });
   await page.goto(`${cluster().url()}#/trace?client=ada-1`);
   await expect(page.getByText("Live", { exact: true })).toBeVisible();
   const client = await cluster().connect("ada-1", { username: "ada", password: "lovelace" }, 1);
@@ -125,14 +125,14 @@ test("a user and a role that are made here are in force, and a trace names the r
     row(page, /own\/bob\/x\s*refused/),
   );
   await page.goto(`${cluster().url()}#/rights/record?kind=user&name=ada`);
-  await button(page, "Edit the user").click();
+  await button(page, "Edit user").click();
   await page.getByLabel("Suspended").check();
   await expectUsable(page, "dialog-user");
   await answer(page, "Save");
   await expect.poll(() => client.connected).toBe(false);
 });
 
-test("a viewer gets no payload and no button, and an operator's look is audited", async ({ page }) => {
+test("a viewer sees no payloads or actions, and an operator's payload access is audited", async ({ page }) => {
   const client = await cluster().connect("clinic");
   const publish = () => client.publishAsync("ward/7", "confidential", { qos: 1, retain: true });
   await publish();
@@ -146,7 +146,7 @@ test("a viewer gets no payload and no button, and an operator's look is audited"
     ),
   );
   await cluster().open(page, "/topics/retained?open=ward/7", "viewer");
-  await expect(page.getByText("A payload needs the role operator")).toBeVisible();
+  await expect(page.getByText("Payload access requires the operator role")).toBeVisible();
   for (const view of ["/topics?search=ward", "/trace?topic=ward/%23&payloads=on"]) {
     await page.goto(`${cluster().url()}#${view}`);
     await repeatUntil(publish, row(page, "ward/7"));
@@ -154,7 +154,7 @@ test("a viewer gets no payload and no button, and an operator's look is audited"
   await page.goto(`${cluster().url()}#/client?id=clinic`);
   await expect(card(page, "Session")).toBeVisible();
   await expect(page.getByRole("main").getByRole("button")).toHaveCount(0);
-  await expect(page.getByRole("link", { name: /Audit|Access/ })).toHaveCount(0);
+  await expect(page.getByRole("link", { name: /Audit|Console users/ })).toHaveCount(0);
   expect((await Promise.all(answers)).join()).not.toMatch(new RegExp(`confidential|${btoa("confidential")}`));
   const direct = { headers: { "X-Dunlin-Console": "1" }, data: { topic: "ward/7" } };
   expect((await page.request.post(`${cluster().url()}v1/retained/read`, direct)).status()).toBe(403);
@@ -165,15 +165,15 @@ test("a viewer gets no payload and no button, and an operator's look is audited"
   await expect(row(page, /token:operator-.*ward\/7/)).toBeVisible();
   await page.goto(`${cluster().url()}#/rights/record?kind=user&name=device`);
   await expect(button(page, "Copy as manifest")).toBeVisible();
-  await expect(button(page, "Edit the user")).toBeHidden();
+  await expect(button(page, "Edit user")).toBeHidden();
   await page.goto(`${cluster().url()}#/access`);
-  await expect(page.getByText("This view needs the role administrator")).toBeVisible();
+  await expect(page.getByText("This view requires the administrator role")).toBeVisible();
 });
 
-test("the same question gets a fresh answer, and a dialog doesn't follow to another client", async ({ page }) => {
+test("resubmitting a query refreshes it, and navigating to another client closes the dialog", async ({ page }) => {
   await cluster().open(page, "/explain?user=device&topic=late/news&qos=1");
-  // An answer that lacks a broker's part doesn't say this.
-  await repeatUntil(() => button(page, "Explain").click(), page.getByText("Nobody gets it"));
+  // A partial response omits this text, so retry until all brokers respond.
+  await repeatUntil(() => button(page, "Explain").click(), page.getByText("The message is not delivered"));
   await (await cluster().connect("late-comer", {}, 1)).subscribeAsync("late/#");
   await repeatUntil(() => button(page, "Explain").click(), row(page, /late-comer\s*delivered/));
   await page.goto(`${cluster().url()}#/client?id=innocent`);
@@ -202,12 +202,12 @@ test("payloads of Protobuf, Avro and Sparkplug B are shown decoded", async ({ pa
   for (const topic of Object.keys(messages)) await client.publishAsync(topic, "", { qos: 1, retain: true });
 });
 
-test("the way of a message names the field that a schema refuses", async ({ page }) => {
+test("a message's route shows the schema validation error", async ({ page }) => {
   await cluster().open(page, "/explain?user=device&topic=flow/protobuf&payload=hi");
-  await expect(card(page, "Its way")).toContainText(/schema protobuf: .*Nobody gets it/s);
+  await expect(card(page, "Route")).toContainText(/schema protobuf: .*The message is not delivered/s);
 });
 
-test("an extension shows its calls and its place in a message's way, and only an operator its log", async ({
+test("an extension reports its calls and appears in routes, and its log requires the operator role", async ({
   page,
 }) => {
   await cluster().open(page, "/extensions", "viewer");
@@ -217,13 +217,15 @@ test("an extension shows its calls and its place in a message's way, and only an
   await expect(row(page, "guard")).toContainText(/\d [µm]?s/);
   await expectUsable(page, "extensions");
   await row(page, "guard").getByRole("link").click();
-  await expect(card(page, "Log")).toContainText("needs the role operator");
+  await expect(card(page, "Log")).toContainText("requires the operator role");
   await expect(card(page, "Settings")).toContainText(/guarded\/#.*write to the log.*password/s);
   await expect(page.getByRole("main")).not.toContainText(/hunter2|<b>/);
   await cluster().open(page, "/extension?name=guard", "operator");
-  const read = () => card(page, "Log").getByRole("button", { name: /Show the log|Read again/ });
+  const read = () => card(page, "Log").getByRole("button", { name: /Show log|Refresh/ });
   await repeatUntil(() => read().click(), row(card(page, "Log"), /fleet-1\s*info\s*<b>seen<\/b>/));
   await expectUsable(page, "extension");
   await cluster().open(page, "/explain?user=device&topic=guarded/door&payload=hi");
-  await expect(card(page, "Its way")).toContainText(/The extension guard sees it.*Nobody gets it/s);
+  await expect(card(page, "Route")).toContainText(
+    /The extension guard processes the message.*The message is not delivered/s,
+  );
 });

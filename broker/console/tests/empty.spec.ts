@@ -1,4 +1,4 @@
-// A new cluster: every screen says what to do.
+// Tests the empty state of every screen on a new cluster.
 
 import { gzipSync } from "node:zlib";
 import { expect, expectAccessible, expectUsable, test, withCluster } from "./support/test";
@@ -9,44 +9,44 @@ const SCREENS = {
   "/": "Connect a device",
   "/clients": "No client has connected yet",
   "/clients/timeline": "No events",
-  "/clients/flapping": "No client flaps",
-  "/clients/bans": "Nobody is banned",
-  "/client?id=nobody": "No broker has a session with this identifier",
-  "/topics": "Nothing is published right now",
-  "/topics/messages": "Name a filter to see its messages",
+  "/clients/flapping": "No flapping clients",
+  "/clients/bans": "No banned clients",
+  "/client?id=nobody": "No broker has a session with this client ID",
+  "/topics": "No live traffic",
+  "/topics/messages": "Enter a topic filter to see messages",
   "/topics/retained": "No retained messages",
   "/topics/delayed": "No delayed messages",
   "/topics/subscriptions": "No subscriptions",
-  "/topics/groups": "No shared groups",
+  "/topics/groups": "No shared subscriptions",
   "/streams": "No streams",
-  "/stream?name=none": "There is no such stream",
-  "/trace": "Name a client or a topic",
+  "/stream?name=none": "No such stream",
+  "/trace": "Enter a client ID or a topic",
   "/explain": "Describe a message",
   "/rights/users": "No users yet",
   "/rights/groups": "No groups yet",
   "/rights/roles": "No roles yet",
-  "/rights/check": "Name a user and a topic",
+  "/rights/check": "Enter a username and a topic",
   "/schemas": "No schemas",
   "/schemas/try": "temperature is above the maximum of 200",
   "/rules": "No rules, sinks or bridges",
-  "/integration?name=none": "There is no such rule",
+  "/integration?name=none": "No such rule",
   "/extensions": "No extensions",
   "/certificates?role=client": "No certificates",
   "/certificates/revoked": "No revoked certificates",
   "/audit?search=nobody": "No entries",
   "/access": "No accounts",
-  "/nowhere": "There is no such view",
+  "/nowhere": "This page does not exist",
 };
 
 for (const [view, advice] of Object.entries(SCREENS)) {
-  test(`the empty view ${view} says what to do`, async ({ page }) => {
+  test(`the empty view ${view} shows guidance`, async ({ page }) => {
     await cluster().open(page, view);
     await expect(page.getByText(advice)).toBeVisible();
     await expectUsable(page, `empty${view}`);
   });
 }
 
-test("the link that `local up` prints logs in once, and leaves the address bar", async ({ page, browser }) => {
+test("the login link from `local up` works once and is removed from the address bar", async ({ page, browser }) => {
   await expect.poll(() => cluster().printed()).toMatch(/console +http/);
   const link = /console +(http\S+)/.exec(cluster().printed())?.[1] ?? "";
   await page.goto(link);
@@ -60,7 +60,7 @@ test("the link that `local up` prints logs in once, and leaves the address bar",
   await other.close();
 });
 
-test("the first page is at most 80 KB gzipped, and all from the broker", async ({ page }) => {
+test("the initial page is at most 80 KB gzipped and loads only from the broker", async ({ page }) => {
   const files = new Map<string, Promise<Buffer>>();
   page.on("response", (response) => response.url().includes("/v1/") || files.set(response.url(), response.body()));
   await cluster().open(page, "/");
@@ -72,13 +72,13 @@ test("the first page is at most 80 KB gzipped, and all from the broker", async (
   expect(bytes).toBeLessThanOrEqual(80_000);
 });
 
-test("the keyboard alone reaches a search, a dialog and the way back", async ({ page }) => {
+test("search and dialogs work by keyboard, and closing a dialog restores focus", async ({ page }) => {
   await cluster().open(page, "/rights/users");
   await expect(page.getByText("No users yet")).toBeVisible();
   await page.keyboard.press("/");
   await page.keyboard.type("pump/7");
   await expect(page).toHaveURL(/search=pump%2F7$/);
-  await expect(page.getByText("No user matches")).toBeVisible();
+  await expect(page.getByText("No matching users")).toBeVisible();
   await page.keyboard.press("Tab");
   await page.keyboard.press("Enter");
   await expect(page.getByRole("dialog").getByLabel("Name", { exact: true })).toBeFocused();

@@ -1,4 +1,4 @@
-// Brokers die while the page is open.
+// Tests broker failures while the console is open.
 
 import { answer, button, expect, expectUsable, repeatUntil, row, test, withCluster } from "./support/test";
 
@@ -12,23 +12,23 @@ test.afterEach(async () => {
   await expect(() => cluster().operator("local", "status", "--wait", "5s")).toPass({ timeout: 180_000 });
 });
 
-test("the page names a broker that dies, and a trace goes on", async ({ page }) => {
+test("reports a failed broker while a trace continues", async ({ page }) => {
   await cluster().open(page, "/trace?topic=after/%23");
   await expect(page.getByText("Live", { exact: true })).toBeVisible();
   cluster().kill("fleet-2");
-  await expect(page.getByText("fleet-2 gave no answer")).toBeVisible();
+  await expect(page.getByText("fleet-2 did not respond")).toBeVisible();
   const survivor = await cluster().connect("survivor", {}, 1);
   await repeatUntil(() => survivor.publishAsync("after/death", ""), row(page, "after/death"));
   await page.getByRole("link", { name: "Overview" }).click();
   await expect(page.getByRole("banner")).toContainText("Degraded");
   await expect(page.getByRole("listitem").filter({ hasText: /fleet-2 does not answer.*Next:/s })).toBeVisible();
-  await expect(row(page, "fleet-2")).toContainText("No answer");
+  await expect(row(page, "fleet-2")).toContainText("Unreachable");
   await expectUsable(page, "fault-broker");
   cluster().heal();
-  await expect(page.getByText("All is well")).toBeVisible();
+  await expect(page.getByText("The cluster is healthy")).toBeVisible();
 });
 
-test("the page keeps its data when its own broker dies, and comes back with its history", async ({ page }) => {
+test("keeps its data when the serving broker fails, and metrics history survives the restart", async ({ page }) => {
   const sampled = async () => {
     const { times, series } = await cluster().post("/v1/metrics/history", { range_seconds: 900, broker: "fleet-0" });
     return times.filter((_, at) => series.connections[at] !== null);
@@ -37,8 +37,8 @@ test("the page keeps its data when its own broker dies, and comes back with its 
   await cluster().open(page, "/rights/users");
   await expect(row(page, "device")).toBeVisible();
   cluster().kill("fleet-0");
-  await expect(page.getByRole("alert")).toContainText("does not answer. You see the last answer");
-  await expect(page.getByRole("banner")).toContainText("No answer");
+  await expect(page.getByRole("alert")).toContainText("is not responding. Showing the last data received");
+  await expect(page.getByRole("banner")).toContainText("Unreachable");
   await expect(row(page, "device")).toBeVisible();
   await expectUsable(page, "fault-own");
   const diedAt = Date.now() / 1000;
@@ -48,19 +48,19 @@ test("the page keeps its data when its own broker dies, and comes back with its 
   expect((await sampled())[0]).toBeLessThan(diedAt);
 });
 
-test("without a quorum people log in and read, and a change says why it fails", async ({ page }) => {
+test("login and reads work without a quorum, and writes report why they fail", async ({ page }) => {
   cluster().kill("fleet-1", "fleet-2");
   await cluster().open(page, "/");
   await expect(page.getByRole("banner")).toContainText("Down");
   await expect(page.getByRole("listitem").first()).toContainText("quorum");
   await expectUsable(page, "fault-quorum");
   await page.goto(`${cluster().url()}#/rights/record?kind=user&name=device`);
-  await button(page, "Edit the user").click();
+  await button(page, "Edit user").click();
   await page.getByLabel("Description").fill("kept");
   await button(page, "Save").click();
   await expect(page.getByRole("dialog").getByRole("alert")).toContainText(/leader|quorum/);
   cluster().heal();
-  await expect(page.getByRole("banner")).toContainText("Well");
+  await expect(page.getByRole("banner")).toContainText("Healthy");
   await answer(page, "Save");
   await expect(page.getByText("kept")).toBeVisible();
 });

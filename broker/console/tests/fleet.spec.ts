@@ -1,4 +1,4 @@
-// `make example-fleet`: every screen with a fleet's data, and the answers to "why?".
+// Tests every screen, including diagnostics, with data from `make example-fleet`.
 
 import {
   answer,
@@ -17,12 +17,12 @@ const cluster = withCluster((cluster) => cluster.startExample());
 
 const FRIDGE = "sites/lyon/fridge/fridge-lyon-05/telemetry";
 
-/** Each view, and a text that only the fleet's data can put there. */
+/** Maps each view to text that appears only when the fleet's data is loaded. */
 const SCREENS: Record<string, string | RegExp> = {
   "/": /fleet-2\s*Serving/,
   "/clients": /charger-gdansk-01\s*Connected/,
   "/client?id=control-room": /Certificate.*CN=control-room/s,
-  "/client?id=cold-chain-archive": /Away.*the oldest of/s,
+  "/client?id=cold-chain-archive": /Offline.*the oldest of/s,
   "/client?id=charger-leeds-09": /Refused.*password/s,
   "/clients/timeline?only=refused": /charger-leeds-09\s*Refused/,
   "/clients/flapping": "pump-gdansk-04",
@@ -40,7 +40,7 @@ const SCREENS: Record<string, string | RegExp> = {
   "/rights/users": /charger-gdansk-01.*operator/,
   "/rights/roles": "MqttAcl",
   "/rights/record?kind=user&name=control-room": /alerts\/#.*kind: MqttUser/s,
-  "/rights/check?user=dispatcher&topic=sites/a/b/c/commands": /Yes:.*MqttAcl/s,
+  "/rights/check?user=dispatcher&topic=sites/a/b/c/commands": /Allowed:.*MqttAcl/s,
   "/schemas": /meters\s*Enforced.*(voltage_v|time)/s,
   "/schema?name=meters": /meter-porto-12\s*voltage_v is above the maximum of 280.*flagged message/s,
   "/rules": /too-warm\s*rule\s*Running/,
@@ -54,14 +54,14 @@ for (const [view, text] of Object.entries(SCREENS)) {
   test(`the view ${view} shows the fleet`, async ({ page }) => {
     await cluster().open(page, view);
     const shown = page.getByRole("main").filter({ hasText: text });
-    // An explanation is of one moment, and may be older than the devices' connections.
+    // The result is a snapshot, which may have been taken before the devices connected.
     if (view.startsWith("/explain")) await repeatUntil(() => button(page, "Explain").click(), shown);
     await expect(shown).toBeVisible({ timeout: 180_000 });
     await expectUsable(page, `fleet${view}`);
   });
 }
 
-test("clients are ordered, searched and paged over all brokers", async ({ page }) => {
+test("sorts, searches and paginates clients across all brokers", async ({ page }) => {
   await cluster().open(page, "/clients");
   for (const broker of ["fleet-0", "fleet-1", "fleet-2"]) await expect(row(page, broker)).toBeVisible();
   await button(page, "Next").click();
@@ -73,7 +73,7 @@ test("clients are ordered, searched and paged over all brokers", async ({ page }
   await expect(button(page, "Previous")).toBeEnabled();
   for (const order of ["Queue", "Delay"]) {
     await button(page, order).click();
-    await expect(page.getByRole("row").nth(1)).toContainText("Away");
+    await expect(page.getByRole("row").nth(1)).toContainText("Offline");
   }
   await page.getByRole("searchbox").fill("fridge-porto");
   await expect(page.getByRole("row")).toHaveCount(7);
@@ -82,7 +82,7 @@ test("clients are ordered, searched and paged over all brokers", async ({ page }
   await expect(page.getByRole("columnheader", { name: "Delay" })).toHaveAttribute("aria-sort", "descending");
 });
 
-test("the tree opens level by level, and charts a number", async ({ page }) => {
+test("the topic tree expands level by level and charts a numeric field", async ({ page }) => {
   await cluster().open(page, "/topics");
   for (const level of FRIDGE.split("/")) await button(page, level).click();
   await button(page, "temperature_c").click();
@@ -91,9 +91,9 @@ test("the tree opens level by level, and charts a number", async ({ page }) => {
   await expect(page.getByLabel("Payload", { exact: true })).toContainText("000000  7b 22");
 });
 
-test("a rule's SQL is edited, checked and tried on live traffic", async ({ page }) => {
+test("edits and validates a rule's SQL and tests it on live traffic", async ({ page }) => {
   await cluster().open(page, "/integration?name=too-warm");
-  await page.getByRole("link", { name: "Try its SQL" }).click();
+  await page.getByRole("link", { name: "Test SQL" }).click();
   await button(page, "Live traffic").click();
   await expect(row(page, '{"device":"fridge-lyon-05"')).toBeVisible();
   await expectUsable(page, "fleet-live-sql");
@@ -101,9 +101,9 @@ test("a rule's SQL is edited, checked and tried on live traffic", async ({ page 
   await expect(page.getByRole("alert")).toContainText("Line 1, column");
 });
 
-test("a schema's next version is compared, and tried on live traffic", async ({ page }) => {
+test("checks a new schema version for compatibility and tests it on live traffic", async ({ page }) => {
   await cluster().open(page, "/schema?name=meters");
-  await page.getByRole("link", { name: "Write the next version" }).click();
+  await page.getByRole("link", { name: "Draft new version" }).click();
   await button(page, "Live traffic").click();
   await rewrite(page, "Definition", "type: object\nrequired: [serial]");
   await expect(page.getByRole("alert")).toContainText(/would be refused.*serial/);
@@ -113,35 +113,35 @@ test("a schema's next version is compared, and tried on live traffic", async ({ 
   await expect(page.getByRole("alert")).toContainText("Line 2, column");
 });
 
-test("a schema is learnt from live traffic", async ({ page }) => {
+test("infers a schema from live traffic", async ({ page }) => {
   await cluster().open(page, `/schemas/try?on=live&filter=${FRIDGE}`);
   await expect(card(page, "Live traffic")).toContainText("would fail");
-  await button(page, "Learn a schema").click();
+  await button(page, "Infer schema").click();
   await expect(page.getByRole("textbox", { name: "Definition" })).toContainText("temperature_c");
-  await expect(card(page, "As a manifest")).toContainText(/kind: MqttSchema.*fridge-lyon-05.*temperature_c/s);
+  await expect(card(page, "Manifest")).toContainText(/kind: MqttSchema.*fridge-lyon-05.*temperature_c/s);
 });
 
-test("a viewer sees failures, and only an operator the flagged payloads", async ({ page }) => {
+test("a viewer sees validation failures, but flagged payloads require the operator role", async ({ page }) => {
   await cluster().open(page, "/schema?name=meters", "viewer");
-  await expect(card(page, "Flagged messages")).toContainText("needs the role operator");
-  await expect(card(page, "Last failures")).toContainText("meter-porto-12");
+  await expect(card(page, "Flagged messages")).toContainText("requires the operator role");
+  await expect(card(page, "Recent failures")).toContainText("meter-porto-12");
   await expect(page.getByRole("main")).not.toContainText("230400");
   await cluster().open(page, "/schema?name=meters", "operator");
-  await button(page, "Show the oldest").click();
+  await button(page, "Show oldest").click();
   await row(card(page, "Flagged messages"), "meter-porto-12").getByRole("button").click();
   await expect(page.getByLabel("Payload", { exact: true })).toContainText('"voltage_v": 230400');
 });
 
 test("dead letters are shown and replayed", async ({ page }) => {
   await cluster().open(page, "/integration?name=too-warm");
-  await button(page, "Show the oldest").click();
+  await button(page, "Show oldest").click();
   await expect(row(card(page, "Dead letters"), "fridge-porto-02")).toContainText("E4");
   await button(page, "Replay").click();
   await button(page.getByRole("dialog"), "Replay").click();
   await expect(page.getByText(/Replayed [1-9]\d* dead letter/)).toBeVisible();
 });
 
-test("a revoked certificate's client is refused, and its timeline says why", async ({ page }) => {
+test("a client with a revoked certificate is refused, and its timeline shows the reason", async ({ page }) => {
   await cluster().open(page, "/client?id=gateway-porto-01");
   await button(card(page, "Certificate"), "Revoke").click();
   await button(page.getByRole("dialog"), "Revoke").click();
@@ -150,7 +150,7 @@ test("a revoked certificate's client is refused, and its timeline says why", asy
   await expect(row(page, "key compromise")).toBeVisible();
 });
 
-test("a stream is browsed by topic and time, and a link keeps its chart", async ({ page }) => {
+test("filters a stream by topic and time, and restores the chart from the URL", async ({ page }) => {
   await cluster().open(page, "/streams", "operator");
   await page.getByRole("link", { name: "cold-chain" }).click();
   const messages = card(page, "Messages");
@@ -178,10 +178,10 @@ test("a stream is browsed by topic and time, and a link keeps its chart", async 
 test("a viewer sees a stream without payloads, and only an operator rewinds its group", async ({ page }) => {
   await cluster().open(page, "/stream?name=cold-chain", "viewer");
   await repeatUntil(() => button(page, "Show").click(), row(card(page, "Messages"), "telemetry"));
-  await expect(card(page, "Chart")).toContainText("needs the role operator");
+  await expect(card(page, "Chart")).toContainText("requires the operator role");
   await expect(page.getByRole("main")).not.toContainText(/temperature_c|Rewind/);
   await cluster().open(page, "/stream?name=cold-chain", "operator");
   await button(row(page, "inspection"), "Rewind").click();
-  await answer(page, "Rewind", { "Go on from": "first" });
+  await answer(page, "Rewind", { "Resume from": "first" });
   await expect(page.getByText(/The group has [1-9][\d,]* messages? to read/)).toBeVisible();
 });

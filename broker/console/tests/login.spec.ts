@@ -1,4 +1,4 @@
-// Logins, behind a proxy that serves the console under a sub-path and picks another broker for each request.
+// Tests login behind a round-robin proxy that serves the console under a sub-path.
 
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -33,7 +33,7 @@ async function listen(server: Server): Promise<number> {
   return (server.address() as AddressInfo).port;
 }
 
-/** Starts the provider that `make test-tools` has fetched, and gives its URL. */
+/** Starts the OIDC provider installed by `make test-tools` and returns its URL. */
 async function startProvider(folder: string): Promise<string> {
   const probe = createServer();
   const port = await listen(probe);
@@ -100,7 +100,7 @@ for (const [name, role] of Object.entries({
   vera: "viewer",
   guest: undefined,
 })) {
-  test(`the provider's groups make ${name} ${role ?? "nothing"}`, async ({ page }) => {
+  test(`OIDC group mapping grants ${name} ${role ?? "no"} access`, async ({ page }) => {
     await page.goto(`${base}#/topics/retained`);
     await page.getByRole("link", { name: "Log in with single sign-on" }).click();
     await page.getByLabel("Name").fill(name);
@@ -111,7 +111,7 @@ for (const [name, role] of Object.entries({
   });
 }
 
-test("a token logs in, makes an account, and that account's session ends with it", async ({ page, browser }) => {
+test("logs in with a token and creates an account, whose removal logs out its session", async ({ page, browser }) => {
   await page.goto(`${base}#/access`);
   await page.getByLabel("Token").fill(cluster().token("administrator"));
   await button(page, "Log in").click();

@@ -1,4 +1,4 @@
-// `make screenshot`: the README's picture, from `make example-fleet`. It takes five minutes, until the charts are full.
+// `make screenshot` captures the README image from `make example-fleet`. The charts take five minutes to fill.
 
 import { join } from "node:path";
 import { ROOT } from "./support/cluster";

@@ -1,4 +1,4 @@
-// What a device writes stays text, in pages and in downloads.
+// Tests that client-supplied text is escaped in pages and downloads.
 
 import { readFileSync } from "node:fs";
 import type { Page } from "@playwright/test";
@@ -41,14 +41,14 @@ async function downloaded(page: Page, name: string): Promise<Buffer> {
   return readFileSync(await download.path());
 }
 
-test("lists show markup, formulas, reordering marks and 65,535 characters as text", async ({ page }) => {
+test("lists show markup, formulas, bidirectional controls and 65,535 characters as text", async ({ page }) => {
   for (const path of ["/clients", "/clients/timeline", "/topics/retained", "/topics/subscriptions"]) {
     await cluster().open(page, path);
     for (const name of NAMES) await expectOnlyText(page, name);
   }
 });
 
-test("such a client has its page, and such a message its dialog", async ({ page }) => {
+test("client pages and message dialogs render untrusted input as text", async ({ page }) => {
   for (const name of NAMES) {
     await cluster().open(page, "/clients");
     await page.getByRole("link", { name: name.slice(0, 4) }).click();
@@ -60,7 +60,7 @@ test("such a client has its page, and such a message its dialog", async ({ page 
   }
 });
 
-test("live views show them as text", async ({ page }) => {
+test("live views render untrusted input as text", async ({ page }) => {
   const client = await cluster().connect(`${MARKUP}2`);
   for (const live of [
     view("/topics"),
@@ -80,7 +80,7 @@ test("a payload that is not UTF-8 is shown as hex, and downloaded as it is", asy
   expect(await downloaded(page, "Download")).toEqual(NOT_UTF8);
 });
 
-test("a spreadsheet takes no downloaded name for a formula", async ({ page }) => {
+test("CSV exports escape spreadsheet formulas", async ({ page }) => {
   const cell = `"'=HYPERLINK(""x"",""y""),1"`;
   await cluster().open(page, "/clients");
   await expect(row(page, FORMULA)).toBeVisible();

@@ -12,10 +12,10 @@ export type PostPath = PathOf<"post">;
 export type Body<P extends PostPath> = paths[P]["post"] extends { requestBody: infer R } ? Json<R> : undefined;
 export type Answer<P extends PostPath> = AnswerOf<paths[P]["post"]>;
 
-/** The broker gives up after 15 seconds. */
+/** Longer than the broker's 15-second request timeout. */
 const TIMEOUT_MS = 20_000;
 
-/** Tells of a lost session (`expired`) and of the caller's own changes (`changed`). */
+/** Event bus for session expiry (`expired`) and changes made by the user (`changed`). */
 export const news = new EventTarget();
 
 /** Reloads every view that is open. */
@@ -23,7 +23,7 @@ export function changed(): void {
   news.dispatchEvent(new Event("changed"));
 }
 
-/** A request without a usable answer. `status` is 0 if nothing answered. */
+/** A failed request. `status` is 0 if there was no response. */
 export class Failure extends Error {
   constructor(
     readonly status: number,
@@ -58,13 +58,13 @@ async function request<T>(method: string, path: string, body?: unknown): Promise
     body: JSON.stringify(body),
     signal: AbortSignal.timeout(TIMEOUT_MS),
   }).catch(() => {
-    throw new Failure(0, "the broker that serves this page does not answer");
+    throw new Failure(0, "the broker that serves this page is not responding");
   });
-  // A proxy may answer with a page of its own.
+  // A proxy may return an error page that is not JSON.
   const answer: unknown = await response.json().catch(() => undefined);
   if (response.ok && answer !== undefined) return answer as T;
-  // The page answers this news by asking who the caller is.
+  // The `expired` handler calls `/v1/whoami`, so exclude that path to avoid a loop.
   if (response.status === 401 && path !== "/v1/whoami") news.dispatchEvent(new Event("expired"));
   const refusal = answer as Partial<Schemas["ErrorBody"]> | undefined;
-  throw new Failure(response.status, refusal?.message ?? `a proxy answered with status ${response.status}`);
+  throw new Failure(response.status, refusal?.message ?? `a proxy returned status ${response.status}`);
 }

@@ -1,11 +1,11 @@
-// Keeps answers of the API fresh while a component shows them.
+// Hooks that poll the API while a component is mounted.
 
 import { useEffect, useRef, useState } from "preact/hooks";
 import { useKept } from "../app/place";
 import { Failure, messageOf, news, type Schemas } from "./client";
 
 export interface Query<T> {
-  /** The latest answer. It stays when a later request fails. */
+  /** The last successful response, retained when a later request fails. */
   data?: T;
   error?: string;
   retry: () => void;
@@ -15,17 +15,17 @@ const RETRY_MS = 3000;
 const HELD_MS = 500;
 
 /**
- * Whether the same request may succeed later. A broker that is catching up may refuse a good session with 401. If
- * the session has ended, the login replaces the view.
+ * Whether the same request may succeed later. A broker that is catching up may reject a valid session with 401. If
+ * the session has expired, the login page replaces the view.
  */
 function isPassing(error: unknown): boolean {
   return !(error instanceof Failure) || [0, 401, 429].includes(error.status) || error.status >= 500;
 }
 
 /**
- * Calls `load` when `key` changes, after each change by the user, and every `everyMs`. A request waits for the
- * one before it. A hidden page sends none, and neither does a page whose dialog a refresh could close. `despite`
- * lifts the second rule, or both.
+ * Calls `load` when `key` changes, after each change by the user, and every `everyMs`. Requests never overlap.
+ * Polling pauses while the page is hidden, and while a dialog is open, because a refresh could close it.
+ * `despite` keeps polling with an open dialog (`dialog`) or in both cases (`all`).
  */
 export function useQuery<T>(
   load: () => Promise<T>,
@@ -75,7 +75,7 @@ export interface Pages<T> extends Query<T> {
   forward?: () => void;
 }
 
-/** One page of a list at a time. `next` gives the cursor behind a page, if more follow. */
+/** Cursor-based pagination. `next` returns the cursor of the next page, if there is one. */
 export function usePages<T, C>(
   load: (after: C | undefined) => Promise<T>,
   next: (page: T) => C | null | undefined | false,
@@ -94,7 +94,7 @@ export function usePages<T, C>(
   };
 }
 
-/** Names a live view. `crypto.randomUUID` is missing on plain HTTP. */
+/** Generates a live view ID. `crypto.randomUUID` is unavailable over plain HTTP. */
 export function viewId(): string {
   return crypto.getRandomValues(new Uint32Array(3)).join("-");
 }
@@ -107,12 +107,12 @@ interface LivePage {
 }
 
 export interface Live<T> {
-  /** The newest first. */
+  /** Newest first. */
   items: T[];
   dropped: number;
-  /** How long the page could not ask, beyond what the brokers wait for it. */
+  /** Duration of traffic missed because the lease expired between polls. */
   gapMs: number;
-  /** Whether the brokers have begun to look. */
+  /** Whether the brokers have started capturing. */
   isOn: boolean;
   isEnded: boolean;
   isPaused: boolean;
@@ -123,11 +123,11 @@ export interface Live<T> {
 }
 
 export const LIVE_ITEMS_MAX = 5000;
-/** The brokers end a view that is not polled for this long. */
+/** The brokers close a live view that is not polled for this long. */
 const LEASE_MS = 15_000;
 const LIVE_POLL_MS = 500;
 
-/** Follows a trace or a watch until the component goes, the user pauses, or the view's time is over. */
+/** Polls a trace or watch until the component unmounts, the user pauses it, or it reaches its time limit. */
 export function useLive<P extends LivePage, T>(
   poll: (id: string, cursor: string | undefined) => Promise<P>,
   itemsOf: (page: P) => T[],
@@ -138,7 +138,7 @@ export function useLive<P extends LivePage, T>(
     if (!view) return undefined;
     const { cursor } = view;
     const page = await poll(view.id, cursor);
-    // A refresh may have asked for the same part.
+    // A concurrent refresh may already have fetched this page.
     if (view.cursor !== cursor) return page;
     const gapMs = Math.max(0, Date.now() - (view.polledAt ?? Date.now()) - LEASE_MS);
     Object.assign(view, { cursor: page.cursor, polledAt: Date.now() });

@@ -1,4 +1,4 @@
-// Shows the login until the brokers know the caller.
+// Shows the login page until the user is authenticated.
 
 import { useEffect, useState } from "preact/hooks";
 import { Failure, get, messageOf, news, post } from "../api/client";
@@ -25,7 +25,7 @@ export function App() {
   return isArriving ? null : <Gate refusal={refusal} />;
 }
 
-/** Uses a link, or reads a provider's refusal. Both then leave the browser's history. */
+/** Redeems a login link or reads an OIDC error, then removes it from the browser history. */
 async function arrive(): Promise<string | undefined> {
   const { params } = here();
   const link = params.get("link");

@@ -1,4 +1,4 @@
-// The frame around every view: navigation, the cluster's health, and the caller.
+// The layout shared by all views: navigation, cluster health and the user menu.
 
 import { useContext, useEffect, useErrorBoundary, useRef } from "preact/hooks";
 import { get, messageOf, post } from "../api/client";
@@ -22,7 +22,7 @@ export function Shell() {
   const cluster = useQuery(() => get("/v1/overview"), [], 3000, "dialog");
   const section = SECTIONS.find(({ views }) => views.some((view) => view.path === path));
   const view = section?.views.find((view) => view.path === path);
-  // The page of one thing starts anew for another, so no open dialog changes whom it acts on.
+  // Remount a detail page when its resource changes, so that an open dialog cannot act on the wrong resource.
   const key = view?.tab || path === "/" ? path : `${path}?${view?.namedBy ? params.get(view.namedBy) : params}`;
   const main = useRef<HTMLElement>(null);
   const title = [section?.title, cluster.data?.cluster, "Dunlin"].filter(Boolean).join(" · ");
@@ -44,7 +44,7 @@ export function Shell() {
       <div class="shell">
         <header class="side">
           <button type="button" class="skip" onClick={() => main.current?.focus()}>
-            Skip to the content
+            Skip to content
           </button>
           <Brand />
           <nav aria-label="Sections">
@@ -63,7 +63,7 @@ export function Shell() {
   );
 }
 
-/** The key `/` goes to the view's search. */
+/** The `/` key focuses the search box. */
 function focusSearch(event: KeyboardEvent): void {
   const isTyping = event.composedPath().some((node) => node instanceof Element && node.matches(":read-write, select"));
   const search = document.querySelector<HTMLInputElement>("main input[type=search]");
@@ -79,9 +79,9 @@ function Brand() {
       <img src={logo} alt="Dunlin" width={32} height={32} />
       <strong>{data?.cluster ?? "Dunlin"}</strong>
       {error ? (
-        <Status tone="bad">No answer</Status>
+        <Status tone="bad">Unreachable</Status>
       ) : (
-        data && <Status tone={HEALTH_TONES[data.health]}>{data.health}</Status>
+        data && <Status tone={HEALTH_TONES[data.health]}>{data.health === "Well" ? "Healthy" : data.health}</Status>
       )}
     </a>
   );
@@ -113,9 +113,9 @@ function Me() {
           icon="key"
           submit="Change"
           run={(form) => post("/v1/password", { old_password: form("old"), new_password: form("new") })}
-          done="Your password is changed."
+          done="Password changed."
         >
-          <Field label="Present password" name="old" type="password" autocomplete="current-password" required />
+          <Field label="Current password" name="old" type="password" autocomplete="current-password" required />
           <Field label="New password" name="new" type="password" autocomplete="new-password" minLength={12} required />
         </FormAction>
       )}
@@ -144,7 +144,7 @@ function Content({ section, view }: { section: Section; view: View }) {
       )}
       {fault ? (
         <Notice tone="bad">
-          This view has failed: {messageOf(fault)} Reload the page, since the brokers may be newer.
+          Cannot display this view: {messageOf(fault)} The brokers may have been upgraded. Reload the page.
         </Notice>
       ) : (
         <NeedsRole least={section.role ?? "viewer"} what="This view">
@@ -159,7 +159,7 @@ function Missing() {
   return (
     <>
       <Heading title="Not found" />
-      <Empty title="There is no such view">
+      <Empty title="This page does not exist">
         Go to the <a href={href("/")}>overview</a>.
       </Empty>
     </>

@@ -1,4 +1,4 @@
-// The view's URL. It stands behind `#`, so proxies see neither routes nor names.
+// Hash-based routing. Routes and resource names are in the URL fragment, so proxies never see them.
 
 import { useEffect, useState } from "preact/hooks";
 
@@ -19,13 +19,13 @@ export function href(path: string, params: Params = {}): string {
   return given.length > 0 ? `#${path}?${new URLSearchParams(given)}` : `#${path}`;
 }
 
-/** The present view with other parameters. An empty one is left out. */
+/** Returns the current URL with updated parameters, omitting empty values. */
 export function withParams(params: Params): string {
   const place = here();
   return href(place.path, { ...Object.fromEntries(place.params), ...params });
 }
 
-/** Changes parameters without a step in the browser's history. */
+/** Updates parameters without adding a browser history entry. */
 export function setParams(params: Params): void {
   location.replace(withParams(params));
 }
@@ -45,19 +45,19 @@ export function useParam(name: string, otherwise = ""): string {
   return usePlace().params.get(name) ?? otherwise;
 }
 
-/** A parameter with one of some values. The first is the default. */
+/** A parameter restricted to `choices`. The first choice is the default. */
 export function useChoice<const T extends string>(name: string, choices: readonly [T, ...T[]]): T {
   const given = useParam(name);
   return choices.find((choice) => choice === given) ?? choices[0];
 }
 
-/** State that outlasts a reload, and a step forward and back in the browser's history. */
+/** State that survives reloads and back/forward navigation. */
 export function useKept<T>(name: string, initial: T): [T, (value: T) => void] {
   const kept = () => history.state as Record<string, T> | null;
   const [value, setValue] = useState(() => kept()?.[name] ?? initial);
   const { hash } = location;
   useEffect(() => {
-    // An effect runs after the paint, when the browser may be at another entry of its history.
+    // Effects run after paint, by which time the browser may have navigated to another history entry.
     if (location.hash === hash) history.replaceState({ ...kept(), [name]: value }, "");
   }, [value, hash]);
   return [value, setValue];
@@ -65,12 +65,12 @@ export function useKept<T>(name: string, initial: T): [T, (value: T) => void] {
 
 const WANTED_KEY = "dunlin-wanted";
 
-/** Notes the view before the browser leaves for a login service. */
+/** Saves the current route before redirecting to the OIDC provider. */
 export function remember(): void {
   sessionStorage.setItem(WANTED_KEY, location.hash);
 }
 
-/** Goes back to that view, once. */
+/** Restores and clears the saved route. */
 export function resume(): void {
   const wanted = sessionStorage.getItem(WANTED_KEY);
   sessionStorage.removeItem(WANTED_KEY);

@@ -1,4 +1,4 @@
-// Every view and its path. A new screen is one row here.
+// The route table. Add an entry here for each new screen.
 
 import type { FunctionComponent } from "preact";
 import { Access } from "../screens/Access";
@@ -33,9 +33,9 @@ import type { Role } from "./session";
 
 export interface View {
   path: string;
-  /** Its tab. A view without one is the page of a single thing, and writes its own heading. */
+  /** The tab label. A view without a tab is a detail page and renders its own heading. */
   tab?: string;
-  /** The parameter that names that thing, if the page has others too. */
+  /** The parameter that identifies the resource, if the page also has other parameters. */
   namedBy?: string;
   screen: FunctionComponent;
 }
@@ -43,7 +43,7 @@ export interface View {
 export interface Section {
   title: string;
   icon: IconName;
-  /** The lowest role that sees it. */
+  /** The minimum role required to see the section. */
   role?: Role;
   views: [View, ...View[]];
 }
@@ -70,7 +70,7 @@ export const SECTIONS: Section[] = [
       { path: "/topics/retained", tab: "Retained", screen: Retained },
       { path: "/topics/delayed", tab: "Delayed", screen: Delayed },
       { path: "/topics/subscriptions", tab: "Subscriptions", screen: Subscriptions },
-      { path: "/topics/groups", tab: "Shared groups", screen: SharedGroups },
+      { path: "/topics/groups", tab: "Shared subscriptions", screen: SharedGroups },
     ],
   },
   {
@@ -82,7 +82,7 @@ export const SECTIONS: Section[] = [
     ],
   },
   {
-    title: "Why?",
+    title: "Diagnostics",
     icon: "question",
     views: [
       { path: "/trace", tab: "Trace", screen: Trace },
@@ -90,13 +90,13 @@ export const SECTIONS: Section[] = [
     ],
   },
   {
-    title: "Rights",
+    title: "Access control",
     icon: "shield",
     views: [
       { path: "/rights/users", tab: "Users", screen: Users },
       { path: "/rights/groups", tab: "Groups", screen: Groups },
       { path: "/rights/roles", tab: "Roles", screen: Roles },
-      { path: "/rights/check", tab: "Can this user…?", screen: Check },
+      { path: "/rights/check", tab: "Check permissions", screen: Check },
       { path: "/rights/record", screen: RecordPage },
     ],
   },
@@ -104,8 +104,8 @@ export const SECTIONS: Section[] = [
     title: "Schemas",
     icon: "braces",
     views: [
-      { path: "/schemas", tab: "In force", screen: SchemaList },
-      { path: "/schemas/try", tab: "Write and try", screen: Draft },
+      { path: "/schemas", tab: "Active", screen: SchemaList },
+      { path: "/schemas/try", tab: "Editor", screen: Draft },
       { path: "/schema", screen: Schema },
     ],
   },
@@ -114,7 +114,7 @@ export const SECTIONS: Section[] = [
     icon: "flow",
     views: [
       { path: "/rules", tab: "Rules, sinks and bridges", screen: Integrations },
-      { path: "/rules/try", tab: "Try SQL", screen: Trial },
+      { path: "/rules/try", tab: "Test SQL", screen: Trial },
       { path: "/integration", screen: Integration },
     ],
   },
@@ -135,5 +135,10 @@ export const SECTIONS: Section[] = [
     ],
   },
   { title: "Audit", icon: "list", role: "operator", views: [{ path: "/audit", tab: "Audit", screen: Audit }] },
-  { title: "Access", icon: "key", role: "administrator", views: [{ path: "/access", tab: "Access", screen: Access }] },
+  {
+    title: "Console users",
+    icon: "key",
+    role: "administrator",
+    views: [{ path: "/access", tab: "Console users", screen: Access }],
+  },
 ];

@@ -1,4 +1,4 @@
-// Who is logged in, and the cluster as every screen knows it.
+// Contexts for the logged-in user and the cluster overview.
 
 import { createContext } from "preact";
 import { useContext } from "preact/hooks";
@@ -11,7 +11,7 @@ export const ROLES = ["viewer", "operator", "administrator"] as const satisfies 
 export const Caller = createContext<Schemas["WhoAmI"]>({ name: "", role: "viewer" });
 export const Cluster = createContext<Query<Schemas["GatheredOverview"]>>({ retry() {} });
 
-/** Whether the caller has this role or a higher one. It only hides controls: the brokers decide. */
+/** Whether the user has at least this role. This only hides controls; the brokers enforce authorisation. */
 export function useMay(role: Role): boolean {
   return ROLES.indexOf(useContext(Caller).role) >= ROLES.indexOf(role);
 }

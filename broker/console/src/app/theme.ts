@@ -1,4 +1,4 @@
-// Light or dark: the user's choice, or else the system's.
+// Light and dark themes. The default is the system preference.
 
 import { useEffect, useState } from "preact/hooks";
 import { news } from "../api/client";

@@ -24,12 +24,7 @@ function EditAccount({ account }: { account?: Schemas["AccountSummary"] }) {
   const save = (form: Values) =>
     post("/v1/accounts", { name: form("name"), role: form("role") as Role, password: form("password") || null });
   return (
-    <FormAction
-      label={account ? "Edit" : "Add an account"}
-      submit="Save"
-      run={save}
-      done={inForce("The account is saved.")}
-    >
+    <FormAction label={account ? "Edit" : "Add an account"} submit="Save" run={save} done={inForce("Account saved.")}>
       <div class="row">
         <Field label="Name" name="name" initial={account?.name} readOnly={Boolean(account)} required />
         <Select label="Role" name="role" options={ROLES} initial={account?.role} />
@@ -41,7 +36,11 @@ function EditAccount({ account }: { account?: Schemas["AccountSummary"] }) {
         autocomplete="new-password"
         minLength={12}
         required={!account}
-        hint={account ? "Leave it empty to keep it. A new one ends the account's sessions." : "At least 12 characters."}
+        hint={
+          account
+            ? "Leave empty to keep the current password. Changing it logs the account out."
+            : "At least 12 characters."
+        }
       />
     </FormAction>
   );
@@ -58,7 +57,7 @@ function Accounts() {
             id={(row) => row.name}
             empty={
               <Empty title="No accounts">
-                An account logs in with a password. It suits a site without single sign-on.
+                Accounts log in with a password. Use them if you do not have single sign-on.
               </Empty>
             }
             columns={[
@@ -76,9 +75,9 @@ function Accounts() {
                       danger
                       submit="Remove"
                       run={() => post("/v1/accounts/remove", { name: account.name })}
-                      done={inForce("The account is removed.")}
+                      done={inForce("Account removed.")}
                     >
-                      <p>The account {account.name} and its sessions end at once.</p>
+                      <p>This removes the account {account.name} and logs out its sessions immediately.</p>
                     </FormAction>
                   </>
                 ),
@@ -102,7 +101,7 @@ function Tokens() {
       <div class="row">
         <Field label="Name" name="name" placeholder="dashboard" required />
         <Select label="Role" name="role" options={ROLES} />
-        <Select label="Days" name="days" options={["1", "30", "90", "365"]} initial="90" />
+        <Select label="Validity (days)" name="days" options={["1", "30", "90", "365"]} initial="90" />
       </div>
     </FormAction>
   );
@@ -110,7 +109,7 @@ function Tokens() {
     <Card title="Tokens" tools={tools}>
       {created && (
         <Notice tone="good">
-          This token is shown only now: <code>{created}</code> <Copy label="Copy" text={created} />
+          Copy this token now. It will not be shown again: <code>{created}</code> <Copy label="Copy" text={created} />
         </Notice>
       )}
       <Loaded query={useQuery(() => get("/v1/tokens"), [])}>
@@ -121,7 +120,8 @@ function Tokens() {
             id={(row) => row.name}
             empty={
               <Empty title="No tokens">
-                A token lets a script use the <a href="./v1/openapi.json">admin API</a>, and logs in here too.
+                A token lets a script use the <a href="./v1/openapi.json">admin API</a>, and can also be used to log in
+                to the console.
               </Empty>
             }
             columns={[
@@ -137,9 +137,9 @@ function Tokens() {
                     danger
                     submit="Revoke"
                     run={() => post("/v1/tokens/revoke", { name })}
-                    done={inForce("The token is revoked.")}
+                    done={inForce("Token revoked.")}
                   >
-                    <p>The token {name} and its sessions end at once.</p>
+                    <p>This revokes the token {name} and logs out its sessions immediately.</p>
                   </FormAction>
                 ),
               },

@@ -1,4 +1,4 @@
-// Who changed what, who looked at payloads, and who was refused.
+// The audit trail: changes, payload access and refused requests.
 
 import { get, type Schemas } from "../api/client";
 import { useQuery } from "../api/query";
@@ -36,12 +36,12 @@ export function Audit() {
     ]);
   const tools = (
     <>
-      <Search label="A whole name of an actor or a record" />
+      <Search label="Search by exact actor or record name" />
       <Choice
         label="Entries"
         options={[
           ["all", "All"],
-          ["done", "Done"],
+          ["done", "Succeeded"],
           ["refused", "Refused"],
         ]}
         value={only}
@@ -63,7 +63,8 @@ export function Audit() {
               id={(row) => row.number}
               empty={
                 <Empty title="No entries">
-                  Changes of rights, actions, looks at payloads and refusals are listed here.
+                  The audit trail records access control changes, administrative actions, payload access and refused
+                  requests.
                 </Empty>
               }
               columns={[

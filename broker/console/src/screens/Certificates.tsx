@@ -23,7 +23,7 @@ const REASONS: Reason[] = [
   "unspecified",
 ];
 
-/** Warns in the last fifth of the validity, when a renewal is overdue. */
+/** Warns in the last fifth of the validity period, when a renewal is overdue. */
 export function Expiry({ certificate: { not_before, not_after, is_revoked } }: { certificate: Certificate }) {
   if (is_revoked) return <Tag tone="bad">revoked</Tag>;
   const left = (not_after - Date.now() / 1000) / (not_after - not_before);
@@ -50,11 +50,11 @@ export function Revoke({ certificate }: { certificate?: Certificate }) {
       danger
       submit="Revoke"
       run={revoke}
-      done={inForce("The certificate is revoked.")}
+      done={inForce("Certificate revoked.")}
     >
       <p>
-        Every broker disconnects and refuses the holder of{" "}
-        {certificate ? <Name text={certificate.subject} /> : "the certificate"}. A revocation is final.
+        Every broker disconnects and refuses clients that present{" "}
+        {certificate ? <Name text={certificate.subject} /> : "the certificate"}. This cannot be undone.
       </p>
       {!certificate && <Field label="Serial number" name="serial" placeholder="4f:0a:…" required />}
       <Select label="Reason" name="reason" options={REASONS.map((reason) => [reason, words(reason)])} />
@@ -97,7 +97,7 @@ export function Certificates() {
             id={({ serial, broker, client_id, file, role }) => JSON.stringify([serial, broker, client_id, file, role])}
             empty={
               <Empty title="No certificates">
-                The brokers' own certificates and CAs are listed here, and those of connected clients.
+                This view lists broker certificates, CAs and the certificates of connected clients.
               </Empty>
             }
             columns={[
@@ -142,7 +142,7 @@ export function Revoked() {
             rows={revocations}
             empty={
               <Empty title="No revoked certificates">
-                Revoke a device's certificate when it is lost or stolen. Every broker refuses it at once.
+                Revoke a device's certificate when it is lost or stolen. Every broker refuses it immediately.
               </Empty>
             }
             columns={[

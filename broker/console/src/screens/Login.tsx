@@ -29,9 +29,8 @@ export function Login({ refusal }: { refusal?: string }) {
         )}
       </Loaded>
       <p class="faint">
-        There is no default password. <code>kubectl mqtt console</code> gives you a link that logs in. For a stand-alone
-        broker, run <code>mqtt-broker console-link -c mosquitto.conf</code>, or the same with{" "}
-        <code>--config broker.toml</code>.
+        There is no default password. <code>kubectl mqtt console</code> creates a login link. For a stand-alone broker,
+        run <code>mqtt-broker console-link -c mosquitto.conf</code>, or the same with <code>--config broker.toml</code>.
       </p>
     </main>
   );
@@ -48,7 +47,7 @@ function Secrets({ hasAccounts }: { hasAccounts: boolean }) {
   return (
     <Card>
       <Form key={way} run={logIn} foot={<Submit>Log in</Submit>}>
-        {hasAccounts && <Choice label="Way to log in" options={["Account", "Token"]} value={way} choose={choose} />}
+        {hasAccounts && <Choice label="Login method" options={["Account", "Token"]} value={way} choose={choose} />}
         {way === "Token" ? (
           <Field label="Token" name="token" type="password" placeholder="dunlin_…" required />
         ) : (

@@ -1,4 +1,4 @@
-// Is it well, and if not, what first?
+// Cluster health, prioritised problems, metrics and broker load.
 
 import { useContext } from "preact/hooks";
 import { post, type Schemas } from "../api/client";
@@ -36,7 +36,7 @@ export function Overview() {
   );
 }
 
-/** The view that has more about a problem. */
+/** Returns the URL of the view with details of a problem. */
 function placeOf({ subject, name }: Schemas["Problem"]): string | undefined {
   if (subject === "rule" || subject === "sink" || subject === "bridge") {
     return name ? href("/integration", { kind: subject, name }) : href("/rules");
@@ -52,7 +52,7 @@ function Verdict({ cluster: { problems, brokers, totals, standalone } }: { clust
   if (problems.length === 0) {
     return (
       <Notice tone="good">
-        <strong>All is well.</strong>{" "}
+        <strong>The cluster is healthy.</strong>{" "}
         {standalone || brokers.length === 1 ? "The broker serves" : `${brokers.length} brokers serve`}{" "}
         {plural(totals.connections, "client")}.{" "}
         {totals.sessions === 0 && (
@@ -64,7 +64,7 @@ function Verdict({ cluster: { problems, brokers, totals, standalone } }: { clust
     );
   }
   return (
-    <Card title={problems.length === 1 ? "1 problem" : `${problems.length} problems, causes first`}>
+    <Card title={problems.length === 1 ? "1 problem" : `${problems.length} problems, root causes first`}>
       <ol class="steps">
         {problems.map((problem) => (
           <li key={problem.title} class={problem.severity === "critical" ? "bad" : "warn"}>
@@ -110,7 +110,7 @@ function History() {
   );
   const rate = (value: number) => `${short(value)}/s`;
   return (
-    <Card title={broker ? `History of ${broker}` : "History"} tools={tools}>
+    <Card title={broker ? `History for ${broker}` : "History"} tools={tools}>
       <Loaded query={history} quiet="all">
         {({ times, series, drops }) => {
           const reasons = Object.entries(drops).map(([reason, line]) => [words(reason), line]);
@@ -135,7 +135,7 @@ function History() {
                 format={(value) => byteRate(value)}
                 lines={{ in: series.bytes_in, out: series.bytes_out }}
               />
-              <Chart title="Queues" times={times} format={short} lines={{ waiting: series.queued_messages }} />
+              <Chart title="Queues" times={times} format={short} lines={{ queued: series.queued_messages }} />
               <Chart
                 title="Drops"
                 times={times}
@@ -143,7 +143,7 @@ function History() {
                 lines={reasons.length > 0 ? Object.fromEntries(reasons) : none}
               />
               <Chart
-                title="Logins"
+                title="Connection attempts"
                 times={times}
                 format={rate}
                 lines={{ accepted: series.connects, refused: series.connects_refused }}
@@ -173,7 +173,7 @@ function Brokers({ cluster }: { cluster: Whole }) {
   ].toSorted((one, other) => one.name.localeCompare(other.name, "en", { numeric: true }));
   const rate = (value?: number) => (value === undefined ? "–" : `${short(value)}/s`);
   const { feature_level, diagnosis } = cluster;
-  const note = `Feature level ${feature_level}${diagnosis ? ` · the operator reported ${duration(diagnosis.age_seconds)} ago` : ""}`;
+  const note = `Feature level ${feature_level}${diagnosis ? ` · last operator report ${duration(diagnosis.age_seconds)} ago` : ""}`;
   return (
     <Card title="Brokers" tools={<small>{note}</small>}>
       <Table
@@ -188,7 +188,7 @@ function Brokers({ cluster }: { cluster: Whole }) {
             cell: ({ state, ready, ready_message }) => (
               <span title={ready_message}>
                 <Status tone={ready ? "good" : state ? "warn" : "bad"}>
-                  {state === "Serving" && !ready ? "Not ready" : (state ?? "No answer")}
+                  {state === "Serving" && !ready ? "Not ready" : (state ?? "Unreachable")}
                 </Status>
               </span>
             ),
@@ -215,7 +215,7 @@ function Brokers({ cluster }: { cluster: Whole }) {
           },
           { title: "Version", minor: true, cell: ({ version }) => version ?? "–" },
           {
-            title: "Up",
+            title: "Uptime",
             kind: "number",
             minor: true,
             cell: ({ uptime_seconds: up }) => (up === undefined ? "–" : duration(up)),

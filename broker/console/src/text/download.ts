@@ -1,8 +1,8 @@
-// Files that the page hands out.
+// File downloads and CSV export.
 
 type Cell = string | number | boolean | null | undefined;
 
-/** A spreadsheet takes text that begins with one of these signs for a formula, so an apostrophe goes first. */
+/** Quotes a CSV cell, prefixing an apostrophe if a spreadsheet would interpret it as a formula. */
 function quoted(cell: Cell): string {
   if (typeof cell !== "string") return String(cell ?? "");
   const text = /^[\s\p{Cc}]*[=+\-@＝＋－＠]|^[\t\r\n]/u.test(cell) ? `'${cell}` : cell;
@@ -15,7 +15,7 @@ export function downloadCsv<T>(name: string, rows: T[], keys: (keyof T & string)
   download(`${name}.csv`, `\ufeff${lines.map((line) => `${line.map(quoted).join(",")}\r\n`).join("")}`);
 }
 
-/** The type keeps a browser from showing the content as a page. */
+/** The MIME type prevents the browser from rendering the content. */
 export function download(name: string, content: BlobPart): void {
   const link = document.createElement("a");
   link.href = URL.createObjectURL(new Blob([content], { type: "application/octet-stream" }));

@@ -1,4 +1,4 @@
-// Numbers and times as people read them.
+// Human-readable formatting of numbers, times and names.
 
 const whole = new Intl.NumberFormat("en");
 const compact = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
@@ -12,7 +12,7 @@ export function short(value: number): string {
   return compact.format(Math.abs(value) < 1 ? Number(value.toFixed(2)) : value);
 }
 
-/** Five significant digits, for a device's own numbers. */
+/** Five significant digits, for payload values. */
 export const precise = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 5 }).format;
 
 export function plural(value: number, noun: string): string {
@@ -26,7 +26,7 @@ export function bytes(value: number): string {
   return `${scaled.toFixed(power > 0 && scaled < 10 ? 1 : 0)} ${units[power]}`;
 }
 
-/** In powers of ten, which gives a chart's scale round numbers. */
+/** Uses decimal units so that chart axes have round numbers. */
 export function byteRate(value: number): string {
   return `${short(value).replace(/[A-Z]?$/, (unit) => ` ${{ K: "k", B: "G" }[unit] ?? unit}`)}B/s`;
 }
@@ -63,14 +63,14 @@ export function words(name: string): string {
   return name.replace(/_|(?<=[a-z])(?=[A-Z])/g, " ").toLowerCase();
 }
 
-/** Shows the characters that would hide or reorder a device's text. */
+/** Escapes control characters that could hide or reorder client-supplied text. */
 export function visible(text: string): string {
   return text.replace(/(?![\t\n]|\r\n)[\p{Cc}\p{Bidi_Control}\u200b\ufeff]/gu, (hidden) => {
     return `\\u{${hidden.codePointAt(0)?.toString(16)}}`;
   });
 }
 
-/** Shows the blanks that a reader would miss in a name: tabs, line ends, and spaces at its ends or beside a `/`. */
+/** Marks easily missed whitespace: tabs, newlines, and spaces that are repeated, at either end or next to a `/`. */
 export function blanks(text: string): string {
   const marked = text.replace(/[\t\r\n]/g, (blank) => JSON.stringify(blank).slice(1, -1));
   return marked.replace(/(?<=^|\/) +| +(?=$|\/)| {2,}/g, (spaces) => "␣".repeat(spaces.length));

@@ -1,4 +1,4 @@
-// Payloads, which may be any bytes.
+// Encoding, decoding and formatting of binary payloads.
 
 export type PayloadForm = "JSON" | "Text" | "Hex";
 
@@ -16,11 +16,11 @@ export function toBase64(data: Uint8Array | string): string {
 
 export function fromHex(text: string): Uint8Array {
   const digits = text.replace(/\s/g, "");
-  if (!/^([0-9a-f]{2})*$/i.test(digits)) throw new Error("write the payload as pairs of hexadecimal digits");
+  if (!/^([0-9a-f]{2})*$/i.test(digits)) throw new Error("the payload must consist of pairs of hexadecimal digits");
   return Uint8Array.from(digits.match(/../g) ?? [], (pair) => Number.parseInt(pair, 16));
 }
 
-/** The text, or `undefined` for bytes that are not UTF-8. A cut in the last character does no harm. */
+/** Decodes UTF-8, or returns `undefined` if it is invalid. `isCut` allows a truncated final character. */
 export function asText(data: Uint8Array, isCut = false): string | undefined {
   try {
     return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(data, { stream: isCut });
@@ -43,7 +43,7 @@ export function bestForm(data: Uint8Array, isCut: boolean): PayloadForm {
   return typeof parsed(text) === "object" ? "JSON" : "Text";
 }
 
-/** Indents JSON by its tokens, so long numbers and repeated keys stay as the device wrote them. */
+/** Indents JSON token by token, preserving large numbers and duplicate keys. */
 export function indented(text: string): string {
   if (parsed(text) === undefined) return text;
   let depth = 0;
@@ -71,7 +71,7 @@ export function hexDump(data: Uint8Array): string {
   return lines.join("\n");
 }
 
-/** Keys of objects and places in arrays. */
+/** Object keys and array indices. */
 export type Path = (string | number)[];
 
 /** The first numbers of a JSON payload, by their paths. A bare number has the path `value`. */
@@ -87,7 +87,7 @@ export function numbersIn(data: Uint8Array, nameOf = (path: Path) => path.join("
   return found;
 }
 
-/** Whether the broker has sent all of a payload. */
+/** Whether the payload is complete rather than truncated. */
 export function isWhole({ base64, bytes }: { base64: string; bytes: number }): boolean {
   return atob(base64).length === bytes;
 }

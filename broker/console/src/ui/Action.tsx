@@ -1,4 +1,4 @@
-// Buttons that change something, their dialogs, and the news of their results.
+// Action buttons, confirmation dialogs and toast notifications.
 
 import type { ComponentChildren } from "preact";
 import { useEffect, useId, useLayoutEffect, useRef, useState } from "preact/hooks";
@@ -43,10 +43,10 @@ export function Toasts() {
   );
 }
 
-/** The news of a change that all brokers must take over. */
+/** Builds the success message for a replicated change, noting if a broker has not applied it yet. */
 export function inForce(text: string): (answer: { enforced: boolean }) => string {
   return ({ enforced }) =>
-    enforced ? text : `${text} A broker has not confirmed it yet, and follows when it catches up.`;
+    enforced ? text : `${text} A broker has not confirmed the change yet and will apply it when it catches up.`;
 }
 
 export function Dialog({ title, close, children }: { title: string; close: () => void; children: ComponentChildren }) {
@@ -55,7 +55,7 @@ export function Dialog({ title, close, children }: { title: string; close: () =>
   useLayoutEffect(() => {
     const element = dialog.current;
     element?.showModal();
-    // Closing gives the focus back.
+    // Closing the dialog restores focus.
     return () => element?.close();
   }, []);
   return (
@@ -73,7 +73,7 @@ interface ButtonProps {
   label: string;
   /** Shows this instead of the label. */
   icon?: IconName;
-  /** The lowest role that sees the button. */
+  /** The minimum role required to see the button. */
   least?: Role;
   danger?: boolean;
 }
@@ -95,7 +95,7 @@ function finish<T>(answer: T, done: Done<T> | undefined): void {
   changed();
 }
 
-/** Acts at once. */
+/** Runs an action without confirmation. */
 export function Action<T>({ run, done, ...button }: ButtonProps & { run: () => Promise<T>; done?: Done<T> }) {
   const act = () =>
     run().then(
@@ -112,7 +112,7 @@ interface FormActionProps<T> extends ButtonProps {
   children: ComponentChildren;
 }
 
-/** Asks first, in a dialog. */
+/** Runs an action after confirmation in a dialog. */
 export function FormAction<T>({ submit, run, done, children, ...button }: FormActionProps<T>) {
   const [isOpen, setOpen] = useState(false);
   const close = () => setOpen(false);
@@ -144,9 +144,9 @@ export function FormAction<T>({ submit, run, done, children, ...button }: FormAc
 }
 
 export function Copy({ label, text }: { label: string; text: string }) {
-  // Browsers give a page on plain HTTP no clipboard.
+  // The clipboard API is unavailable over plain HTTP.
   const copy = async () => navigator.clipboard.writeText(text);
   const done = () => tell("Copied.");
-  const refused = () => tell("The browser refuses the clipboard. Select the text and copy it.", "warn");
+  const refused = () => tell("Cannot access the clipboard. Select the text and copy it manually.", "warn");
   return <Button label={label} onClick={() => copy().then(done, refused)} />;
 }

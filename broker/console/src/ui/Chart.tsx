@@ -1,4 +1,4 @@
-// Lines over time. The legend shows the values under the pointer, or else the latest ones.
+// A time series chart. The legend shows the values under the pointer, or else the latest ones.
 
 import { useEffect, useRef, useState } from "preact/hooks";
 import uPlot from "uplot";
@@ -12,7 +12,7 @@ export interface ChartProps {
   times: number[];
   lines: Record<string, (number | null)[]>;
   format: (value: number) => string;
-  /** Whether the scale follows the values, instead of beginning at zero. */
+  /** Whether the y-axis fits the data instead of starting at zero. */
   isFree?: boolean;
 }
 
@@ -74,7 +74,7 @@ export function Chart(props: ChartProps) {
   const box = useRef<HTMLDivElement>(null);
   const plot = useRef<uPlot | undefined>(undefined);
   const [pointed, setPointed] = useState<number | null | undefined>();
-  // A young cluster's few values fill the width.
+  // Skip leading empty samples so that a new cluster's data fills the chart.
   const start = Math.max(0, firstValue(props.lines));
   const times = props.times.slice(start);
   const values = Object.values(lines).map((line) => line.slice(start));

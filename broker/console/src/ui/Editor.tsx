@@ -1,4 +1,4 @@
-// An editor of SQL or of a schema.
+// A code editor for SQL and schemas.
 
 import { useEffect, useRef } from "preact/hooks";
 import { useQuery } from "../api/query";
@@ -9,7 +9,7 @@ import { Sentence } from "./Text";
 
 const TYPING_MS = 400;
 
-/** The editor owns the text, and tells a parameter of the URL. */
+/** The editor owns the text and copies it to a URL parameter. */
 export function Editor({ language, param, first }: { language: Language; param: string; first: string }) {
   const host = useRef<HTMLDivElement>(null);
   const start = useRef(first);
@@ -37,7 +37,7 @@ export function Editor({ language, param, first }: { language: Language; param: 
 
 interface MistakeProps {
   mistake?: { line?: number | null; column?: number | null; message: string } | null;
-  /** Why the text could not be checked. */
+  /** The error from a failed validation request. */
   error?: string;
 }
 

@@ -1,4 +1,4 @@
-// Fields and forms. The browser keeps what is typed until the form is sent.
+// Forms and fields. Inputs are uncontrolled and are read on submit.
 
 import type { ComponentChildren } from "preact";
 import { useEffect, useId, useRef, useState } from "preact/hooks";
@@ -12,13 +12,13 @@ export type Values = (name: string) => string;
 
 interface FormProps {
   run: (values: Values) => unknown;
-  /** The buttons, behind a refusal. */
+  /** The buttons, rendered after any error message. */
   foot?: ComponentChildren;
   inline?: boolean;
   children: ComponentChildren;
 }
 
-/** Sends once at a time, and shows a refusal beside what was typed. */
+/** Prevents concurrent submissions, and shows errors without clearing the input. */
 export function Form({ run, foot, inline, children }: FormProps) {
   const [state, setState] = useState<{ isBusy?: boolean; error?: string }>({});
   const submit = async (form: HTMLFormElement) => {
@@ -52,10 +52,10 @@ export function Form({ run, foot, inline, children }: FormProps) {
   );
 }
 
-/** Shows the view with other parameters. */
+/** Navigates to the current view with updated parameters. */
 export function ask(params: Params): void {
   const asked = withParams(params);
-  // The same question may have another answer by now.
+  // Resubmitting the same query refreshes its result.
   if (asked === withParams({})) changed();
   else location.assign(asked);
 }
@@ -97,7 +97,7 @@ interface FieldProps {
   required?: boolean;
   readOnly?: boolean;
   minLength?: number;
-  /** Makes it a box of this many lines. */
+  /** Renders a text area with this many rows. */
   rows?: number;
 }
 
@@ -167,7 +167,7 @@ interface ChoiceProps<T extends string> {
   choose: (value: T) => void;
 }
 
-/** A row of buttons of which one is pressed. */
+/** A group of mutually exclusive toggle buttons. */
 export function Choice<T extends string>({ label, options, value, choose }: ChoiceProps<T>) {
   return (
     <fieldset class="choice" aria-label={label}>
@@ -182,7 +182,7 @@ export function Choice<T extends string>({ label, options, value, choose }: Choi
 
 const TYPING_MS = 250;
 
-/** Keeps a parameter of the URL equal to what is typed. */
+/** A search box synchronised with a URL parameter. */
 export function Search({ label, param = "search" }: { label: string; param?: string }) {
   const value = useParam(param);
   const input = useRef<HTMLInputElement>(null);

@@ -1,4 +1,4 @@
-// Line drawings on a grid of 20 by 20.
+// Line icons on a 20 × 20 grid.
 
 const PATHS = {
   gauge: "M3.5 15a7.5 7.5 0 1 1 13 0M10 12l3.5-4.5",

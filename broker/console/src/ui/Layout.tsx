@@ -1,11 +1,11 @@
-// The boxes of a page.
+// Page layout components.
 
 import type { ComponentChildren } from "preact";
 import { href } from "../app/place";
 
 interface HeadingProps {
   title: ComponentChildren;
-  /** The list that this page belongs to: its path and its name. */
+  /** The path and label of the parent list, for the back link. */
   above?: [string, string];
   badges?: ComponentChildren;
   children?: ComponentChildren;
@@ -46,7 +46,7 @@ export function Card({ title, tools, children }: CardProps) {
   );
 }
 
-/** Names and values. A row without a value is left out. */
+/** A description list that omits rows without a value. */
 export function Facts({ rows }: { rows: Record<string, ComponentChildren> }) {
   const given = Object.entries(rows).filter(([, value]) => value != null && value !== false && value !== "");
   return (
@@ -78,7 +78,7 @@ export function Figures({ figures }: { figures: Record<string, ComponentChildren
 /** Content that may be wider than its box. The keyboard can scroll it. */
 export function Scroll({ label, children }: { label: string; children: ComponentChildren }) {
   return (
-    // biome-ignore lint/a11y: a scrolled box needs the focus, and a name for it
+    // biome-ignore lint/a11y: a scrollable region must be focusable and labelled
     <div class="scroll" role="group" aria-label={label} tabIndex={0}>
       {children}
     </div>

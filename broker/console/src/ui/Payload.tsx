@@ -10,7 +10,7 @@ import { Choice } from "./Form";
 import { Scroll } from "./Layout";
 import { Name } from "./Text";
 
-/** More would make the page slow. A download has the rest. */
+/** Rendering more would slow the page. The rest can be downloaded. */
 const SHOWN_BYTES_MAX = 64 * 1024;
 const LINE_BYTES_MAX = 240;
 
@@ -22,7 +22,7 @@ export function Code({ label, text }: { label: string; text: string }) {
   );
 }
 
-/** The last answer stays while the next payload of the topic is read. */
+/** Keeps the previous result while the topic's next payload is decoded. */
 function useDecoded(topic: string | null | undefined, payload: Schemas["Payload"], isWanted: boolean) {
   const request = topic && isWanted && isWhole(payload) && { topic, payload_base64: payload.base64 };
   const { data, error } = useQuery(async () => (request ? post("/v1/schemas/decode", request) : null), request);
@@ -44,7 +44,7 @@ export function Payload({ topic, payload }: { topic?: string | null; payload: Sc
   return (
     <div class="payload">
       <div class="tools">
-        <Choice label="Form of the payload" options={forms} value={form} choose={choose} />
+        <Choice label="Payload format" options={forms} value={form} choose={choose} />
         <span class="faint grow">
           {isCut && `the first ${bytes(data.length)} of `}
           {bytes(payload.bytes)}
@@ -59,7 +59,7 @@ export function Payload({ topic, payload }: { topic?: string | null; payload: Sc
   );
 }
 
-/** The beginning of a payload, on one line. */
+/** A single-line payload preview. */
 export function PayloadLine({ payload }: { payload: Schemas["Payload"] }) {
   const data = fromBase64(payload.base64.slice(0, (LINE_BYTES_MAX / 3) * 4));
   const isCut = data.length < payload.bytes;

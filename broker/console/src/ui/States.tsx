@@ -1,4 +1,4 @@
-// What a view says while it has nothing, or not everything, to show.
+// Empty, loading, error and partial-result states.
 
 import type { ComponentChildren } from "preact";
 import { useContext } from "preact/hooks";
@@ -31,7 +31,7 @@ export function Silent({ brokers }: { brokers: Schemas["SilentBroker"][] }) {
   if (brokers.length === 0) return null;
   return (
     <Notice tone="warn">
-      This view is incomplete. {brokers.map(({ broker, reason }) => `${broker} gave no answer: ${reason}. `)}
+      This view is incomplete. {brokers.map(({ broker, reason }) => `${broker} did not respond: ${reason}. `)}
     </Notice>
   );
 }
@@ -42,19 +42,19 @@ function silentIn(data: unknown): Schemas["SilentBroker"][] {
 
 interface LoadedProps<T> {
   query: Pages<T>;
-  /** Another part of the page names the silent brokers, or also a failed refresh. */
+  /** Hides notices shown elsewhere on the page: unreachable brokers (`silent`), or also refresh errors (`all`). */
   quiet?: "silent" | "all";
   children: (data: T) => ComponentChildren;
 }
 
-/** An answer, with its failure, its silent brokers and its further pages. */
+/** Renders a query result with its errors, unreachable brokers and pagination. */
 export function Loaded<T>({ query, quiet, children }: LoadedProps<T>) {
   const { data, error, retry, back, forward } = query;
   return (
     <>
       {error && !(quiet === "all" && data !== undefined) && (
         <Notice tone="bad">
-          <Sentence text={error} /> {data !== undefined && "You see the last answer. "}
+          <Sentence text={error} /> {data !== undefined && "Showing the last data received. "}
           <button type="button" class="link" onClick={retry}>
             Try again
           </button>
@@ -79,7 +79,9 @@ export function Loaded<T>({ query, quiet, children }: LoadedProps<T>) {
 export function NeedsRole({ least, what, children }: { least: Role; what: string; children: ComponentChildren }) {
   const { role } = useContext(Caller);
   if (useMay(least)) return <>{children}</>;
-  return <Empty title={`${what} needs the role ${least}`}>You have the role {role}. Ask an administrator.</Empty>;
+  return (
+    <Empty title={`${what} requires the ${least} role`}>Your role is {role}. Ask an administrator for access.</Empty>
+  );
 }
 
 export function LiveTools<T>({ live }: { live: Live<T> }) {
@@ -96,7 +98,7 @@ export function LiveTools<T>({ live }: { live: Live<T> }) {
     <>
       <Status tone={live.isOn ? "good" : "plain"}>{state}</Status>
       <button type="button" onClick={live.toggle}>
-        {live.isPaused ? "Go on" : "Pause"}
+        {live.isPaused ? "Resume" : "Pause"}
       </button>
       <button type="button" onClick={live.clear}>
         Clear
@@ -116,12 +118,14 @@ export function LiveNotices<T>({ live }: { live: Live<T> }) {
       <Silent brokers={live.silent} />
       {live.gapMs > 0 && (
         <Notice tone="warn">
-          The browser or the network held this page up. It lacks {duration(live.gapMs / 1000)} of traffic.
+          The browser or the network delayed updates, so {duration(live.gapMs / 1000)} of traffic is missing from this
+          view.
         </Notice>
       )}
       {live.dropped > 0 && (
         <Notice tone="info">
-          This view has skipped {plural(live.dropped, "item")}, which came too fast. Clients lost nothing by that.
+          This view has skipped {plural(live.dropped, "item")} because it could not keep up. Delivery to clients was not
+          affected.
         </Notice>
       )}
     </>

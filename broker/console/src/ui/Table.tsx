@@ -4,11 +4,11 @@ import { Scroll } from "./Layout";
 export interface Column<T> {
   title: string;
   cell: (row: T) => ComponentChildren;
-  /** `number` stands right, `prose` wraps, and `tools` has a hidden title. */
+  /** `number` is right-aligned, `prose` wraps, and `tools` has a hidden title. */
   kind?: "number" | "prose" | "tools";
-  /** A phone leaves it out. */
+  /** Hides the column on narrow screens. */
   minor?: boolean;
-  /** Makes the title a button that orders by this column. */
+  /** Makes the title a button that sorts by this column. */
   order?: { isOn: boolean; way: "ascending" | "descending"; choose: () => void };
 }
 
@@ -16,7 +16,7 @@ interface TableProps<T> {
   label: string;
   rows: T[];
   columns: (Column<T> | false)[];
-  /** Keeps a row's focus and dialog with it when the list changes. */
+  /** A stable row key, which preserves focus and open dialogs when the list changes. */
   id?: (row: T) => unknown;
   isChosen?: (row: T) => boolean;
   empty: ComponentChildren;

@@ -1,4 +1,4 @@
-// Small pieces of text. Whatever a device has written goes through `Name`.
+// Inline text components. Always render client-supplied text with `Name`.
 
 import type { ComponentChildren } from "preact";
 import { href } from "../app/place";
@@ -8,7 +8,7 @@ export type Tone = "good" | "warn" | "bad" | "info" | "plain";
 
 const NAME_CHARACTERS_MAX = 200;
 
-/** A text of any length and content, on one line. */
+/** Renders arbitrary text on one line, escaped and truncated. */
 export function Name({ text, none = "–" }: { text: string | null | undefined; none?: string }) {
   if (text == null) return <span class="faint">{none}</span>;
   if (text === "") return <span class="faint">(empty)</span>;
@@ -20,7 +20,7 @@ export function Name({ text, none = "–" }: { text: string | null | undefined; 
   );
 }
 
-/** A sentence of the broker, which may quote a device. */
+/** Renders a message from the broker, which may contain client-supplied text. */
 export function Sentence({ text }: { text: string }) {
   const parts = visible(text.slice(0, 2000)).split(/`([^`]+)`/);
   return <span class="sentence">{parts.map((part, at) => (at % 2 ? <code key={at}>{part}</code> : part))}</span>;
@@ -51,7 +51,7 @@ export function RecordLink({
   );
 }
 
-/** A state in words. The dot only repeats it. */
+/** A status label. The coloured dot is decorative. */
 export function Status({ tone, children }: { tone: Tone; children: ComponentChildren }) {
   return <span class={`status ${tone}`}>{children}</span>;
 }
@@ -60,7 +60,7 @@ export function Tag({ tone = "plain", children }: { tone?: Tone; children: Compo
   return <span class={`tag ${tone}`}>{children}</span>;
 }
 
-/** Zero steps back, so that other numbers stand out. */
+/** Zero is dimmed so that other numbers stand out. */
 export function Count({ value, tone }: { value: number; tone?: Tone }) {
   return <span class={value === 0 ? "faint" : tone && `toned ${tone}`}>{count(value)}</span>;
 }

@@ -6,7 +6,7 @@ import { HighlightStyle, syntaxHighlighting } from "@codemirror/language";
 import { EditorView, keymap, lineNumbers } from "@codemirror/view";
 import { tags } from "@lezer/highlight";
 
-/** The second one is enough to colour JSON, YAML and Protobuf. */
+/** The `Definition` dialect is sufficient to highlight JSON, YAML and Protobuf. */
 const DIALECTS = {
   SQL: SQLDialect.define({
     keywords: "select from where as and or not in case when then else end foreach do incase div mod like is",

@@ -1,4 +1,4 @@
-// Three real brokers in laptop mode, from the programs in the folder `BINARIES`.
+// Runs three brokers in local mode, using the binaries in the `BINARIES` directory.
 
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -20,13 +20,13 @@ interface Status {
   endpoints: { address: string }[];
 }
 
-/** An object of the cluster `fleet`, as a YAML document. */
+/** Returns the YAML manifest of a resource in the `fleet` cluster. */
 export function manifest(kind: string, name: string, spec: object): string {
   const own = kind === "MqttCluster" ? {} : { clusterRef: { name: "fleet" } };
   return `---\n${JSON.stringify({ apiVersion: "mqtt.dunlin.io/v1alpha1", kind, metadata: { name }, spec: { ...own, ...spec } })}\n`;
 }
 
-/** Repeats a step that an election or a starved broker may get in the way of. */
+/** Retries a step that can fail during a leader election or on an overloaded broker. */
 export function retried(step: () => Promise<unknown>): Promise<void> {
   return expect(step).toPass({ timeout: 120_000 });
 }
@@ -39,7 +39,7 @@ export class Cluster {
   private process?: ChildProcess;
   private status: Status = { consoleURLs: [], endpoints: [] };
 
-  /** Starts a cluster without users. `spec` adds to the MqttCluster, and `more` are further objects. */
+  /** Starts a cluster without users. `spec` extends the MqttCluster spec, and `more` adds manifests. */
   async start(spec: object = {}, more = ""): Promise<void> {
     const manifests = join(this.folder, "manifests");
     const listeners = [{ name: "plain", port: 21883, protocol: "mqtt", acknowledgePlaintext: true }];
@@ -69,7 +69,7 @@ export class Cluster {
       this.status = JSON.parse(await this.operator("local", "get", "mqttcluster", "fleet", "-o", "json")).status;
       expect(this.status.consoleURLs).toHaveLength(3);
       for (const role of ["administrator", "operator", "viewer"].filter((role) => !this.tokens.has(role))) {
-        // An earlier try may have made the token, and lost the answer.
+        // An earlier attempt may have created the token but lost the response.
         const name = `${role}-${tries}`;
         this.tokens.set(role, (await this.operator("ctl", "token", "create", name, "--role", role)).trim());
       }
@@ -94,7 +94,7 @@ export class Cluster {
     return (await promisify(execFile)(OPERATOR, words, { env: { ...process.env, DUNLIN_STATE: this.state } })).stdout;
   }
 
-  /** The console of one broker, ending in `/`. */
+  /** A broker's console URL, with a trailing `/`. */
   url(broker = 0): string {
     return `${this.status.consoleURLs[broker]?.replace(/\/$/, "")}/`;
   }
@@ -103,7 +103,7 @@ export class Cluster {
     return this.tokens.get(role) ?? "";
   }
 
-  /** Opens a view with a role. */
+  /** Logs in with the given role and opens a view. */
   async open(page: Page, view: string, role: Schemas["AdminRole"] = "administrator"): Promise<void> {
     const login = { headers: PAGE_HEADER, data: { token: this.token(role) } };
     await retried(async () => expect(await page.request.post(`${this.url()}v1/login`, login)).toBeOK());
@@ -151,13 +151,13 @@ export class Cluster {
       { ...login, ...options },
       false,
     );
-    // Tests end connections on purpose.
+    // Tests close connections on purpose.
     client.on("error", () => undefined);
     this.clients.push(client);
     return client;
   }
 
-  /** Retains a first message on a topic. PUBACK tells of the commit, which the page's broker may apply later. */
+  /** Publishes a topic's first retained message and waits for the console's broker to apply it, which can lag PUBACK. */
   async retain(client: MqttClient, topic: string, payload: Buffer): Promise<void> {
     await retried(() => client.publishAsync(topic, payload, { qos: 1, retain: true }));
     await expect.poll(async () => (await this.post("/v1/retained/list", { filter: topic })).items).toHaveLength(1);

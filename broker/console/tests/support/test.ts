@@ -1,4 +1,4 @@
-// What every browser test shares.
+// Shared fixtures and helpers for the browser tests.
 
 import { test as base, expect, type Locator, type Page } from "@playwright/test";
 import axe from "axe-core";
@@ -18,7 +18,7 @@ export const test = base.extend({
   },
 });
 
-/** One cluster for the tests of a file. It is there once they run. */
+/** Shares one cluster between a file's tests. The cluster is available after `beforeAll`. */
 export function withCluster(start: (cluster: Cluster) => Promise<void>): () => Cluster {
   let cluster: Cluster;
   test.beforeAll(async () => {
@@ -41,7 +41,7 @@ export function button(within: Page | Locator, name: string): Locator {
   return within.getByRole("button", { name, exact: true });
 }
 
-/** A live view only sees what happens after every broker has begun to look. */
+/** Repeats a step until its result is visible, because a live view misses events before capture starts. */
 export function repeatUntil(step: () => Promise<unknown>, shown: Locator): Promise<void> {
   return retried(async () => {
     await step();
@@ -49,7 +49,7 @@ export function repeatUntil(step: () => Promise<unknown>, shown: Locator): Promi
   });
 }
 
-/** Fills the open dialog by its labels, and sends it. */
+/** Fills in the open dialog's fields by label and submits it. */
 export async function answer(page: Page, submit: string, fields: Record<string, string> = {}): Promise<void> {
   const dialog = page.getByRole("dialog");
   for (const [label, text] of Object.entries(fields)) await dialog.getByLabel(label, { exact: true }).fill(text);
@@ -57,7 +57,7 @@ export async function answer(page: Page, submit: string, fields: Record<string, 
   await expect(dialog).toBeHidden();
 }
 
-/** Typing over coloured text makes Chromium itself copy a style, which the Content-Security-Policy reports. */
+/** Clears the editor first: typing over highlighted text makes Chromium copy an inline style, which violates the CSP. */
 export async function rewrite(page: Page, editor: string, text: string): Promise<void> {
   await page.getByRole("textbox", { name: editor }).click();
   await page.keyboard.press("ControlOrMeta+a");
@@ -76,7 +76,7 @@ export async function expectNoSideScroll(page: Page): Promise<void> {
   await expect.poll(excess).toBe(0);
 }
 
-/** Checks a view in light on a desk, and in dark on a phone. `SCREENSHOTS` names a folder for its pictures. */
+/** Checks a view on desktop (light) and mobile (dark). Saves screenshots in the `SCREENSHOTS` directory, if set. */
 export async function expectUsable(page: Page, name: string): Promise<void> {
   await expect(page.getByLabel("Loading")).toHaveCount(0);
   const looks = [

@@ -9,14 +9,14 @@ import { Table } from "../../ui/Table";
 import { Name, Time } from "../../ui/Text";
 
 const KINDS: Record<Schemas["BanKind"], string> = {
-  client_id: "Client identifier",
-  username: "User",
+  client_id: "Client ID",
+  username: "Username",
   address: "Address or network",
 };
 
 const HOUR_MS = 3_600_000;
 
-/** Bans the client with the identifier `value`. Without one, the dialog asks whom. */
+/** Bans the client ID `value`. If it is omitted, the dialog prompts for a target. */
 export function Ban({ value }: { value?: string }) {
   const ban = (form: Values) =>
     post("/v1/bans", {
@@ -32,12 +32,14 @@ export function Ban({ value }: { value?: string }) {
       danger={Boolean(value)}
       submit="Ban"
       run={ban}
-      done={inForce("The ban is in force.")}
+      done={inForce("Ban added.")}
     >
-      <p>Every broker disconnects and refuses {value ? <Name text={value} /> : "these clients"} until the ban ends.</p>
+      <p>
+        Every broker disconnects and refuses {value ? <Name text={value} /> : "these clients"} until the ban expires.
+      </p>
       {!value && (
         <div class="row">
-          <Select label="By" name="kind" options={Object.entries(KINDS)} />
+          <Select label="Type" name="kind" options={Object.entries(KINDS)} />
           <Field label="Value" name="value" required />
         </div>
       )}
@@ -50,36 +52,38 @@ export function Ban({ value }: { value?: string }) {
           .replace(" ", "T")}
         required
       />
-      <Field label="Note" name="reason" hint="Only the console's users see it." />
+      <Field label="Note" name="reason" hint="Visible only to console users." />
     </FormAction>
   );
 }
 
 export function Bans() {
   return (
-    <Card title="Bans in force" tools={<Ban />}>
+    <Card title="Active bans" tools={<Ban />}>
       <Loaded query={useQuery(() => get("/v1/bans"), [], 5000)}>
         {({ bans }) => (
           <Table
             label="Bans"
             rows={bans}
             id={({ kind, value }) => kind + value}
-            empty={<Empty title="Nobody is banned">A ban keeps a client, a user or a network out until a time.</Empty>}
+            empty={
+              <Empty title="No banned clients">A ban blocks a client ID, username or network until it expires.</Empty>
+            }
             columns={[
-              { title: "By", minor: true, cell: (row) => KINDS[row.kind] },
+              { title: "Type", minor: true, cell: (row) => KINDS[row.kind] },
               { title: "Value", cell: (row) => <Name text={row.value} /> },
-              { title: "Ends", cell: (row) => <Time seconds={row.until} /> },
+              { title: "Expires", cell: (row) => <Time seconds={row.until} /> },
               { title: "Note", minor: true, cell: (row) => <Name text={row.reason || null} /> },
-              { title: "Made", minor: true, cell: (row) => <Time seconds={row.created_at} /> },
+              { title: "Created", minor: true, cell: (row) => <Time seconds={row.created_at} /> },
               {
                 title: "Actions",
                 kind: "tools",
                 cell: ({ kind, value }) => (
                   <Action
-                    label="Lift"
+                    label="Unban"
                     least="operator"
                     run={() => post("/v1/bans/remove", { kind, value })}
-                    done={inForce("The ban is lifted.")}
+                    done={inForce("Ban removed.")}
                   />
                 ),
               },

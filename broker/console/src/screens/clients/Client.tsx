@@ -1,4 +1,4 @@
-// One client: what it is, what it may do, what waits for it, and what has happened to it.
+// Client details: session, permissions, queued messages and connection history.
 
 import { post, type Schemas } from "../../api/client";
 import { useQuery } from "../../api/query";
@@ -46,7 +46,7 @@ export function Client() {
           ) : (
             <>
               <Notice tone="info">
-                No broker has a session with this identifier. The timeline says whether it has tried to connect.
+                No broker has a session with this client ID. Check the timeline for connection attempts.
               </Notice>
               <Timeline clientId={id} />
             </>
@@ -64,14 +64,12 @@ function Disconnect({ id }: { id: string }) {
       least="operator"
       submit="Disconnect"
       run={(form) => post("/v1/all/clients/disconnect", { client_id: id, drop_will: !form("will") })}
-      done={({ disconnected }) =>
-        disconnected ? "The client is disconnected." : "No broker that answered had the connection."
-      }
+      done={({ disconnected }) => (disconnected ? "Client disconnected." : "No reachable broker has this connection.")}
     >
       <p>
-        <Name text={id} /> keeps its session, and may connect again at once.
+        <Name text={id} /> keeps its session and can reconnect immediately.
       </p>
-      <Tick label="Publish its will" name="will" initial />
+      <Tick label="Publish the will message" name="will" initial />
     </FormAction>
   );
 }
@@ -84,11 +82,11 @@ function Delete({ client: { client_id, queued_messages } }: { client: Detail }) 
       danger
       submit="Delete"
       run={() => post("/v1/clients/delete", { client_id })}
-      done={({ deleted }) => (deleted ? "The session is deleted." : "No broker that answered had the session.")}
+      done={({ deleted }) => (deleted ? "Session deleted." : "No reachable broker has this session.")}
     >
       <p>
         <Name text={client_id} /> loses its connection, its subscriptions and{" "}
-        {plural(queued_messages, "queued message")}. This can't be undone.
+        {plural(queued_messages, "queued message")}. This cannot be undone.
       </p>
     </FormAction>
   );
@@ -112,7 +110,7 @@ function Session({ client }: { client: Detail }) {
     <>
       {client.drops.publish_denied > 0 && (
         <Notice tone="warn">
-          It has published {plural(client.drops.publish_denied, "message")} without the right. A{" "}
+          This client was not authorised to publish {plural(client.drops.publish_denied, "message")}. A{" "}
           <a href={href("/trace", { client: client.client_id })}>trace</a> shows the topic and the rule.
         </Notice>
       )}
@@ -158,7 +156,7 @@ function About({ client }: { client: Detail }) {
             ) : (
               <Name text={username} none="anonymous" />
             ),
-          Source: source,
+          "Identity provider": source,
           Groups: groups.length > 0 && (
             <span class="list">
               {groups.map((name) => (
@@ -166,7 +164,7 @@ function About({ client }: { client: Detail }) {
               ))}
             </span>
           ),
-          Proof: connection?.authentication,
+          Authentication: connection?.authentication,
           Broker: client.broker,
           Listener: connection?.listener,
           Address: client.address,
@@ -177,8 +175,8 @@ function About({ client }: { client: Detail }) {
             connection && (connection.keep_alive_seconds > 0 ? `${connection.keep_alive_seconds} s` : "none"),
           "In flight": connection && `${count(connection.in_flight)} of ${count(connection.in_flight_max)}`,
           Unsent: connection && bytes(connection.unsent_bytes),
-          Kept: client.durable ? "in the replicated state" : "in one broker's memory",
-          Ends: client.expires_at ? <Time seconds={client.expires_at} /> : endOf(expiry),
+          Storage: client.durable ? "durable (replicated)" : "in memory (one broker)",
+          "Session expiry": client.expires_at ? <Time seconds={client.expires_at} /> : endOf(expiry),
           Will: client.will_topic && <Name text={client.will_topic} />,
           Drops: drops.map(([reason, number]) => `${words(reason)}: ${count(number)}`).join(", "),
         }}
@@ -189,18 +187,27 @@ function About({ client }: { client: Detail }) {
 
 function endOf(expirySeconds: number): string {
   if (expirySeconds === NEVER) return "never";
-  return expirySeconds === 0 ? "with its connection" : `${duration(expirySeconds)} after its connection`;
+  return expirySeconds === 0 ? "on disconnect" : `${duration(expirySeconds)} after disconnect`;
 }
 
 function Filters({ client }: { client: Detail }) {
   const cut = client.filters.length < client.subscriptions;
   return (
-    <Card title="Subscriptions" tools={cut && <small>the first of {count(client.subscriptions)}</small>}>
+    <Card
+      title="Subscriptions"
+      tools={
+        cut && (
+          <small>
+            first {count(client.filters.length)} of {count(client.subscriptions)}
+          </small>
+        )
+      }
+    >
       <Table
         label="Subscriptions"
         rows={client.filters}
         id={(row) => row.filter}
-        empty={<Empty title="It has no subscription, so it gets no messages" />}
+        empty={<Empty title="This client has no subscriptions" />}
         columns={[
           { title: "Filter", cell: (row) => <Name text={row.filter} /> },
           { title: "QoS", cell: (row) => row.qos },

@@ -14,7 +14,7 @@ import { ClientLink, Count, Name, Status, Tag, Time } from "../../ui/Text";
 type Summary = Schemas["ClientSummary"];
 
 export function Presence({ connected }: { connected: boolean }) {
-  return <Status tone={connected ? "good" : "plain"}>{connected ? "Connected" : "Away"}</Status>;
+  return <Status tone={connected ? "good" : "plain"}>{connected ? "Connected" : "Offline"}</Status>;
 }
 
 export function delayOf({ waiting_since }: Pick<Summary, "waiting_since">): string {
@@ -50,14 +50,14 @@ export function Clients() {
     ]);
   const tools = (
     <>
-      <Search label="Search identifier, user or address" />
+      <Search label="Search client ID, username or address" />
       {pages.data && !pages.back && <small>{plural(pages.data.clients.length + pages.data.more, "session")}</small>}
       <Choice
         label="State"
         options={[
           ["all", "All"],
           ["connected", "Connected"],
-          ["away", "Away"],
+          ["away", "Offline"],
         ]}
         value={state}
         choose={(state) => setParams({ state })}
@@ -76,9 +76,10 @@ export function Clients() {
             rows={clients}
             id={(row) => row.client_id}
             empty={
-              <Empty title={search || state !== "all" ? "No session matches" : "No client has connected yet"}>
+              <Empty title={search || state !== "all" ? "No matching sessions" : "No client has connected yet"}>
                 A device that is refused has no session. The{" "}
-                <a href={href("/clients/timeline", { search })}>timeline</a> says who tried, and why it failed.
+                <a href={href("/clients/timeline", { search })}>timeline</a> shows failed connection attempts and their
+                reasons.
               </Empty>
             }
             columns={[
@@ -88,8 +89,13 @@ export function Clients() {
               { title: "Session", minor: true, cell: (row) => row.durable && <Tag>durable</Tag> },
               { title: "Broker", minor: true, cell: (row) => <Name text={row.broker} /> },
               { title: "Address", minor: true, cell: (row) => <Name text={row.address} /> },
-              { title: "Since", minor: true, cell: (row) => <Time seconds={row.connected_at} /> },
-              { title: "Filters", kind: "number", minor: true, cell: (row) => <Count value={row.subscriptions} /> },
+              { title: "Connected since", minor: true, cell: (row) => <Time seconds={row.connected_at} /> },
+              {
+                title: "Subscriptions",
+                kind: "number",
+                minor: true,
+                cell: (row) => <Count value={row.subscriptions} />,
+              },
               {
                 title: "Queue",
                 kind: "number",

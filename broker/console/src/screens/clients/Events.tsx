@@ -1,4 +1,4 @@
-// What has happened to connections, on all brokers.
+// Connection events from all brokers.
 
 import { get, post, type Schemas } from "../../api/client";
 import { usePages, useQuery } from "../../api/query";
@@ -74,12 +74,13 @@ function EventList({
           rows={events}
           empty={
             <Empty title="No events">
-              The brokers remember connections, refusals and ends since {stamp(remembered_since_ms).slice(0, 16)}. If a
-              device is missing here, it has not reached a broker since then.
+              The timeline covers connections, refusals and disconnections since{" "}
+              {stamp(remembered_since_ms).slice(0, 16)}. If a device is missing here, it has not reached a broker since
+              then.
             </Empty>
           }
           columns={[
-            { title: "When", cell: (row) => <Time ms={row.at_ms} /> },
+            { title: "Time", cell: (row) => <Time ms={row.at_ms} /> },
             isMixed && { title: "Client", cell: (row) => <ClientLink id={row.client_id} /> },
             {
               title: "Event",
@@ -90,7 +91,7 @@ function EventList({
                 </>
               ),
             },
-            { title: "Why", kind: "prose", cell: (row) => <Sentence text={causeOf(row)} /> },
+            { title: "Reason", kind: "prose", cell: (row) => <Sentence text={causeOf(row)} /> },
             isMixed && { title: "User", minor: true, cell: (row) => <Name text={row.username} /> },
             { title: "Address", minor: true, cell: (row) => <Name text={row.address} /> },
             { title: "Broker", minor: true, cell: (row) => row.broker },
@@ -111,15 +112,15 @@ export function Flapping() {
             rows={clients}
             id={(row) => row.client_id}
             empty={
-              <Empty title="No client flaps">
-                A client is listed here when it connects again and again. Two devices with one identifier do that.
+              <Empty title="No flapping clients">
+                This view lists clients that reconnect repeatedly, for example because two devices share a client ID.
               </Empty>
             }
             columns={[
               { title: "Client", cell: (row) => <ClientLink id={row.client_id} /> },
               { title: "Connects", kind: "number", cell: (row) => <Count value={row.connects} /> },
               { title: "Refusals", kind: "number", cell: (row) => <Count value={row.refusals} tone="bad" /> },
-              { title: "Within", minor: true, cell: (row) => duration(row.window_seconds) },
+              { title: "Time window", minor: true, cell: (row) => duration(row.window_seconds) },
               { title: "Last reason", kind: "prose", minor: true, cell: (row) => <Sentence text={row.last_reason} /> },
               { title: "Addresses", minor: true, cell: (row) => <Name text={row.addresses.join(", ")} /> },
               { title: "Last seen", minor: true, cell: (row) => <Time ms={row.last_at_ms} /> },

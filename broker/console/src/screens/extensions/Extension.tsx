@@ -1,4 +1,4 @@
-// One extension: its numbers, its state on each broker, what it may do, and its log.
+// Extension details: statistics, per-broker state, permissions and log.
 
 import { useState } from "preact/hooks";
 import { post, type Schemas } from "../../api/client";
@@ -48,19 +48,21 @@ function Parts({ detail }: { detail: Detail }) {
       <Figures
         figures={{
           Calls: count(tally.calls),
-          "Time a call": timeOfCall(tally),
-          "Fuel a call": tally.calls ? short(tally.fuel / tally.calls) : "–",
+          "Time per call": timeOfCall(tally),
+          "Fuel per call": tally.calls ? short(tally.fuel / tally.calls) : "–",
           Refused: count(tally.refusals),
           Failed: <Count value={tally.failures} tone="warn" />,
           Skipped: <Count value={tally.skipped} tone="warn" />,
-          ...(queue && { "Waiting events": count(queue.messages) }),
+          ...(queue && { "Queued events": count(queue.messages) }),
         }}
       />
       <div class="split">
         <div class="stack">
           {last_error && (
             <Card title="Last failure">
-              <Facts rows={{ When: <Time seconds={last_error.at} />, Why: <Sentence text={last_error.message} /> }} />
+              <Facts
+                rows={{ Time: <Time seconds={last_error.at} />, Reason: <Sentence text={last_error.message} /> }}
+              />
             </Card>
           )}
           <Log key={name} name={name} dropped={tally.log_dropped} />
@@ -75,7 +77,7 @@ function Parts({ detail }: { detail: Detail }) {
   );
 }
 
-/** The audit trail notes each look at the log, so the page reads it only when it is asked to. */
+/** Log access is audited, so the log is fetched only on request. */
 function Log({ name, dropped }: { name: string; dropped: number }) {
   const [looks, setLooks] = useState(0);
   const look = (label: string) => (
@@ -85,8 +87,8 @@ function Log({ name, dropped }: { name: string; dropped: number }) {
   );
   const tools = (
     <>
-      {dropped > 0 && <small>{plural(dropped, "line")} came too fast</small>}
-      {looks > 0 && look("Read again")}
+      {dropped > 0 && <small>{plural(dropped, "line")} dropped by the rate limit</small>}
+      {looks > 0 && look("Refresh")}
     </>
   );
   return (
@@ -95,7 +97,7 @@ function Log({ name, dropped }: { name: string; dropped: number }) {
         {looks > 0 ? (
           <Lines name={name} look={looks} />
         ) : (
-          <Empty title="The log may quote payloads">{look("Show the log")}</Empty>
+          <Empty title="The log may contain payloads">{look("Show log")}</Empty>
         )}
       </NeedsRole>
     </Card>
@@ -109,12 +111,12 @@ function Lines({ name, look }: { name: string; look: number }) {
         <Table
           label="Log"
           rows={summary.tally.log}
-          empty={<Empty title="No lines">An extension writes lines only with the grant log.</Empty>}
+          empty={<Empty title="No log entries">An extension needs the log permission to write log entries.</Empty>}
           columns={[
             { title: "Time", cell: (row) => <Time ms={row.at_ms} form="clock" /> },
             { title: "Broker", minor: true, cell: (row) => <Name text={row.broker} /> },
             { title: "Level", minor: true, cell: ({ level }) => <Tag tone={LEVELS[level]}>{level}</Tag> },
-            { title: "Line", kind: "prose", cell: (row) => <Sentence text={row.text} /> },
+            { title: "Message", kind: "prose", cell: (row) => <Sentence text={row.text} /> },
           ]}
         />
       )}
@@ -129,7 +131,7 @@ function Brokers({ brokers }: { brokers: Detail["brokers"] }) {
         label="Brokers"
         rows={brokers}
         id={({ broker }) => broker}
-        empty={<Empty title="No broker has answered" />}
+        empty={<Empty title="No broker responded" />}
         columns={[
           { title: "Broker", cell: (row) => <Name text={row.broker} /> },
           { title: "State", cell: (row) => <State of={row} /> },
@@ -160,14 +162,14 @@ function Settings({ detail }: { detail: Detail }) {
           Topics: seesMessages && (list(summary.topics) || "#"),
           Events: list(detail.events),
           "On failure": summary.refuses_on_failure ? "Refuse" : "Continue",
-          "It may": list(detail.grants, "; ") || "only answer",
+          Permissions: list(detail.grants, "; ") || "none",
           Settings: list(detail.settings),
           Secrets: list(detail.secrets),
-          "A call has": `${short(limits.fuel)} fuel and ${micros(limits.timeout_ms * 1000)}`,
-          Instances: `one for each worker and ${limits.concurrency} more, of ${bytes(limits.memory_bytes)}`,
+          "Limits per call": `${short(limits.fuel)} fuel and ${micros(limits.timeout_ms * 1000)}`,
+          Instances: `one per worker plus ${limits.concurrency}, each limited to ${bytes(limits.memory_bytes)}`,
           Store:
             limits.store_bytes > 0 &&
-            `${bytes(summary.tally.store_bytes)} in all, and at most ${bytes(limits.store_bytes)} on a broker`,
+            `${bytes(summary.tally.store_bytes)} in total, at most ${bytes(limits.store_bytes)} per broker`,
         }}
       />
     </Card>
@@ -177,15 +179,15 @@ function Settings({ detail }: { detail: Detail }) {
 function Metrics({ metrics }: { metrics: [string, number][] }) {
   if (metrics.length === 0) return null;
   return (
-    <Card title="Its own metrics">
+    <Card title="Custom metrics">
       <Table
-        label="Its own metrics"
+        label="Custom metrics"
         rows={metrics}
         id={([name]) => name}
         empty={null}
         columns={[
           { title: "Name", cell: ([name]) => <Name text={name} /> },
-          { title: "Sum of the brokers", kind: "number", cell: ([, value]) => <Count value={value} /> },
+          { title: "Cluster total", kind: "number", cell: ([, value]) => <Count value={value} /> },
         ]}
       />
     </Card>

@@ -1,4 +1,4 @@
-// The extensions in their order, with their calls, time and failures.
+// Lists extensions in execution order, with call counts, latency and failures.
 
 import { get, type Schemas } from "../../api/client";
 import { useQuery } from "../../api/query";
@@ -39,8 +39,8 @@ export function ExtensionList() {
             id={({ name }) => name}
             empty={
               <Empty title="No extensions">
-                An extension is your own code in the broker. Begin with <code>kubectl mqtt extension new</code>, and
-                then apply it as an MqttExtension, or add it to a stand-alone broker's configuration.
+                An extension runs your own code in the broker. Create one with <code>kubectl mqtt extension new</code>,
+                and then apply it as an MqttExtension, or add it to a stand-alone broker's configuration.
               </Empty>
             }
             columns={[
@@ -48,7 +48,7 @@ export function ExtensionList() {
               { title: "State", cell: (row) => <State of={row} /> },
               { title: "Hooks", kind: "prose", minor: true, cell: ({ hooks }) => hooks.join(", ") },
               { title: "Calls", kind: "number", minor: true, cell: ({ tally }) => <Count value={tally.calls} /> },
-              { title: "Time a call", kind: "number", minor: true, cell: ({ tally }) => timeOfCall(tally) },
+              { title: "Time per call", kind: "number", minor: true, cell: ({ tally }) => timeOfCall(tally) },
               { title: "Refused", kind: "number", minor: true, cell: ({ tally }) => <Count value={tally.refusals} /> },
               { title: "Failed", kind: "number", cell: ({ tally }) => <Count value={tally.failures} tone="warn" /> },
               {

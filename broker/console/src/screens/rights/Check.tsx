@@ -1,4 +1,4 @@
-// Can this user do that?
+// Checks whether a user is authorised for an action on a topic.
 
 import { type Body, post } from "../../api/client";
 import { useQuery } from "../../api/query";
@@ -22,7 +22,7 @@ export function Check() {
       <Card>
         <Question names={["user", "client", "action", "topic"]} submit="Check">
           <Field label="User" name="user" initial={username} placeholder="anonymous" />
-          <Field label="Client identifier" name="client" initial={client} placeholder="the user's name" />
+          <Field label="Client ID" name="client" initial={client} placeholder="same as username" />
           <Select label="Action" name="action" options={ACTIONS} initial={action} />
           <Field label="Topic or filter" name="topic" initial={topic} required />
         </Question>
@@ -32,8 +32,8 @@ export function Check() {
         <Effective username={username} clientId={client_id} />
       ) : (
         <Card>
-          <Empty title="Name a user and a topic">
-            The brokers answer with the rights in force, and name the rule that decides.
+          <Empty title="Enter a username and a topic">
+            The check evaluates the active ACLs and shows which rule applies.
           </Empty>
         </Card>
       )}
@@ -48,7 +48,7 @@ function Decision({ request }: { request: Body<"/v1/policy/explain"> }) {
         const isAllowed = explanation.isAllowed && !refusal;
         return (
           <Notice tone={isAllowed ? "good" : "bad"}>
-            <strong>{isAllowed ? "Yes:" : "No:"}</strong> <Sentence text={refusal ?? sentence ?? ""} />{" "}
+            <strong>{isAllowed ? "Allowed:" : "Denied:"}</strong> <Sentence text={refusal ?? sentence ?? ""} />{" "}
             {source && !refusal && <Origin source={source} />}
           </Notice>
         );

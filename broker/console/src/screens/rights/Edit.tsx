@@ -1,4 +1,4 @@
-// Creates or changes a record that the console or dynamic security owns.
+// Creates or edits a user, group or role managed by the console or by dynamic security.
 
 import { useState } from "preact/hooks";
 import { post, type Schemas } from "../../api/client";
@@ -29,7 +29,7 @@ function lines(text: string): string[] {
   return text.split(/\r?\n/).filter((line) => line.trim() !== "");
 }
 
-/** A name that stays keeps its priority. */
+/** Existing entries keep their priority. */
 function ranked(text: string, before: Schemas["RankedName"][] = []): Schemas["RankedName"][] {
   return lines(text).map((line) => before.find(({ name }) => name === line) ?? { name: line.trim(), priority: null });
 }
@@ -55,11 +55,11 @@ export function Edit({ kind, record }: { kind: Kind; record?: Stored }) {
   const names = (ranked?: Schemas["RankedName"][]) => ranked?.map(({ name }) => name).join("\n");
   return (
     <FormAction
-      label={record ? `Edit the ${kind}` : `Add a ${kind}`}
+      label={record ? `Edit ${kind}` : `Add a ${kind}`}
       least="administrator"
       submit="Save"
       run={(form) => save(kind, form, record)}
-      done={confirmed(`The ${kind} is in force.`)}
+      done={confirmed(`The ${kind} was saved.`)}
     >
       <div class="row">
         <Field label="Name" name="name" initial={own?.name} readOnly={Boolean(record)} required />
@@ -71,29 +71,29 @@ export function Edit({ kind, record }: { kind: Kind; record?: Stored }) {
           name="password"
           type="password"
           autocomplete="new-password"
-          hint={record && "Leave it empty to keep it. A new one disconnects the user's clients."}
+          hint={record && "Leave empty to keep the current password. Changing it disconnects the user's clients."}
         />
       )}
       {kind !== "role" && (
         <div class="row">
-          <Field label="Roles, one a line" name="roles" rows={3} initial={names((user ?? group)?.roles)} />
-          {kind === "user" && <Field label="Groups, one a line" name="groups" rows={3} initial={names(user?.groups)} />}
+          <Field label="Roles (one per line)" name="roles" rows={3} initial={names((user ?? group)?.roles)} />
+          {kind === "user" && (
+            <Field label="Groups (one per line)" name="groups" rows={3} initial={names(user?.groups)} />
+          )}
         </div>
       )}
       {kind === "user" && (
         <>
           <Field
-            label="Client identifiers, one a line"
+            label="Client IDs (one per line)"
             name="clients"
             rows={2}
             initial={user?.client_ids.join("\n")}
-            hint="For example pump-*. Without any, all are allowed."
+            hint="For example, pump-*. Leave empty to allow any client ID."
           />
           <div class="row">
             <Tick label="Suspended" name="disabled" initial={user?.disabled} />
-            {record?.logins.some((login) => login !== "certificate") && (
-              <Tick label="Remove the password" name="remove" />
-            )}
+            {record?.logins.some((login) => login !== "certificate") && <Tick label="Remove password" name="remove" />}
           </div>
         </>
       )}
@@ -113,7 +113,7 @@ function AclRows({ initial = [NEW_ACL] }: { initial?: Acl[] }) {
   const [acls, setAcls] = useState(initial);
   return (
     <fieldset class="rules">
-      <legend>ACLs. A higher priority is asked first. %u is the user, and %c the client.</legend>
+      <legend>ACLs, evaluated highest priority first. %u is the username and %c is the client ID.</legend>
       <input type="hidden" name="acls" value={JSON.stringify(acls)} />
       {acls.map((acl, at) => {
         const change = (part: Partial<Acl>) => setAcls(acls.with(at, { ...acl, ...part }));
@@ -153,12 +153,7 @@ function AclRows({ initial = [NEW_ACL] }: { initial?: Acl[] }) {
               value={acl.priority}
               onChange={({ currentTarget }) => change({ priority: currentTarget.valueAsNumber })}
             />
-            <button
-              type="button"
-              class="icon"
-              aria-label="Remove the ACL"
-              onClick={() => setAcls(acls.toSpliced(at, 1))}
-            >
+            <button type="button" class="icon" aria-label="Remove ACL" onClick={() => setAcls(acls.toSpliced(at, 1))}>
               <Icon name="cross" />
             </button>
           </div>

@@ -1,4 +1,4 @@
-// The ACLs that hold for a client, in the order in which they are asked.
+// A client's effective ACLs, in evaluation order.
 
 import { post, type Schemas } from "../../api/client";
 import { useQuery } from "../../api/query";
@@ -14,7 +14,7 @@ export function Acls({ acls }: { acls: (Schemas["AclSpec"] & { role?: string; or
     <Table
       label="ACLs"
       rows={acls}
-      empty={<Empty title="No ACL applies">Only the defaults decide.</Empty>}
+      empty={<Empty title="No ACL applies">The default permissions apply.</Empty>}
       columns={[
         { title: "Effect", cell: ({ allow }) => <Tag tone={allow ? "good" : "bad"}>{allow ? "allow" : "deny"}</Tag> },
         { title: "Action", cell: (row) => words(row.action) },
@@ -22,7 +22,7 @@ export function Acls({ acls }: { acls: (Schemas["AclSpec"] & { role?: string; or
         acls[0]?.role === undefined
           ? { title: "Priority", kind: "number", cell: (row) => row.priority }
           : {
-              title: "From",
+              title: "Role",
               minor: true,
               cell: ({ role, origin }) =>
                 role && (
@@ -40,13 +40,13 @@ export function Effective({ username, clientId }: { username?: string | null; cl
   const request = { username, client_id: clientId };
   const check = <a href={href("/rights/check", { user: username, client: clientId })}>Check a topic</a>;
   return (
-    <Card title="Rights" tools={here().path !== "/rights/check" && check}>
+    <Card title="Effective permissions" tools={here().path !== "/rights/check" && check}>
       <Loaded query={useQuery(() => post("/v1/rights/effective", request), request)}>
         {({ refusal, roles, more, allowed_by_default: defaults }) => (
           <>
             {refusal && (
               <Notice tone="warn">
-                It can't connect: <Sentence text={refusal} />
+                This client cannot connect: <Sentence text={refusal} />
               </Notice>
             )}
             <Acls
@@ -55,7 +55,7 @@ export function Effective({ username, clientId }: { username?: string | null; cl
               )}
             />
             <p class="faint note">
-              {more && "Further ACLs are left out. "}The first ACL that matches decides. Otherwise{" "}
+              {more && "Some ACLs are not shown. "}The first matching ACL applies. Otherwise{" "}
               {defaults.length > 0 ? `the client may only ${defaults.join(" and ")}` : "everything is denied"}.
             </p>
           </>

@@ -1,4 +1,4 @@
-// One user, group or role.
+// Detail page for a user, group or role.
 
 import { post, type Schemas } from "../../api/client";
 import { useQuery } from "../../api/query";
@@ -31,22 +31,22 @@ export function RecordPage() {
       >
         {kind === "user" && (
           <a class="button" href={href("/clients", { search: name })}>
-            Its clients
+            View clients
           </a>
         )}
         {record?.editable && (
           <>
             <Edit kind={kind} record={record} />
             <FormAction
-              label={`Delete the ${kind}`}
+              label={`Delete ${kind}`}
               least="administrator"
               danger
               submit="Delete"
               run={remove}
-              done={confirmed(`The ${kind} is deleted.`)}
+              done={confirmed(`The ${kind} was deleted.`)}
             >
               <p>
-                Clients lose what <Name text={name} /> gives them at once. This can't be undone.
+                Clients immediately lose the permissions granted by <Name text={name} />. This cannot be undone.
               </p>
             </FormAction>
           </>
@@ -67,19 +67,19 @@ function Body({ kind, name, record }: { kind: Kind; name: string; record: Schema
     <>
       {record.cannot_edit && (
         <Notice tone="info">
-          It is read-only here: <Sentence text={record.cannot_edit} />.
+          This {kind} is read-only in the console: <Sentence text={record.cannot_edit} />.
         </Notice>
       )}
       <div class="split">
         <div class="stack">
-          <Card title="About">
+          <Card title="Details">
             <Facts
               rows={{
                 Origin: <Origin source={record} />,
                 Title: own?.title,
                 Description: own?.description,
-                "Logs in by": user && (record.logins.join(", ") || "nothing"),
-                "Client identifiers": user && <Name text={user.client_ids.join(", ") || "any"} />,
+                Authentication: user && (record.logins.join(", ") || "none"),
+                "Client IDs": user && <Name text={user.client_ids.join(", ") || "any"} />,
                 Roles: roles && <Links kind="role" names={names(roles)} />,
                 Groups: kind !== "group" && <Links kind="group" names={groups} />,
                 Users: kind !== "user" && <Links kind="user" names={record.users} />,
@@ -95,7 +95,7 @@ function Body({ kind, name, record }: { kind: Kind; name: string; record: Schema
             </Card>
           )}
         </div>
-        <Card title="As a manifest" tools={<Copy label="Copy as manifest" text={record.manifest} />}>
+        <Card title="Manifest" tools={<Copy label="Copy as manifest" text={record.manifest} />}>
           <Code label="Manifest" text={record.manifest} />
         </Card>
       </div>

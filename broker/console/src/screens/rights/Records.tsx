@@ -21,9 +21,9 @@ const OWNERS: Record<Schemas["RecordOwner"], string> = {
 };
 
 const HINTS: Record<Kind, string> = {
-  user: "A user is a name that clients connect with. Apply an MqttUser, or add one here.",
-  group: "A group gives its members the same roles.",
-  role: "A role is a list of topics that it allows or denies. Apply an MqttAcl, or add one here.",
+  user: "Clients authenticate as a user. Apply an MqttUser, or add a user here.",
+  group: "A group assigns the same roles to all its members.",
+  role: "A role is a set of ACLs that allow or deny access to topics. Apply an MqttAcl, or add a role here.",
 };
 
 export function Origin({ source }: { source: Schemas["RecordSource"] }) {
@@ -74,7 +74,7 @@ function Records({ kind }: { kind: Kind }) {
             rows={rows}
             id={(row) => row.name}
             empty={
-              <Empty title={search ? `No ${kind} matches` : `No ${kind}s yet`}>{cannot_create ?? HINTS[kind]}</Empty>
+              <Empty title={search ? `No matching ${kind}s` : `No ${kind}s yet`}>{cannot_create ?? HINTS[kind]}</Empty>
             }
             columns={[
               {
@@ -86,7 +86,7 @@ function Records({ kind }: { kind: Kind }) {
                 ),
               },
               kind === "user" && {
-                title: "Logs in by",
+                title: "Authentication",
                 minor: true,
                 cell: (row) => <Name text={row.logins.join(", ") || null} />,
               },

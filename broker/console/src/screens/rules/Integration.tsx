@@ -1,4 +1,4 @@
-// One rule, sink or bridge.
+// Detail page for a rule, sink or bridge.
 
 import { useState } from "preact/hooks";
 import { post, type Schemas } from "../../api/client";
@@ -39,7 +39,7 @@ export function Integration() {
               )}
             </>
           ) : (
-            <Empty title={`There is no such ${named.kind}`}>It was deleted, or it is not in force yet.</Empty>
+            <Empty title={`No such ${named.kind}`}>It was deleted, or it is not active yet.</Empty>
           )
         }
       </Loaded>
@@ -55,9 +55,9 @@ function Numbers({ status }: { status: Schemas["IntegrationStatus"] }) {
     Delivered: count(counts.delivered),
     Retries: count(counts.retries),
     Failed: <Count value={counts.failed} tone="warn" />,
-    ...(queue && { Waiting: count(queue.messages), Lag: lagOf(status) }),
+    ...(queue && { Queued: count(queue.messages), Lag: lagOf(status) }),
     ...(backlog && {
-      "Left in its stream": <a href={href("/stream", { name: backlog.stream })}>{count(backlog.lag)}</a>,
+      "Stream backlog": <a href={href("/stream", { name: backlog.stream })}>{count(backlog.lag)}</a>,
     }),
   };
   return (
@@ -73,7 +73,7 @@ function Numbers({ status }: { status: Schemas["IntegrationStatus"] }) {
         </Notice>
       )}
       {queue && queue.dropped > 0 && (
-        <Notice tone="bad">Its full queue has dropped {plural(queue.dropped, "message")}.</Notice>
+        <Notice tone="bad">The queue overflowed and dropped {plural(queue.dropped, "message")}.</Notice>
       )}
       <Figures figures={figures} />
     </>
@@ -85,7 +85,7 @@ function Definition({ named }: { named: Named }) {
   const sql = query.data?.sql;
   const trial = sql && (
     <a class="button" href={href("/rules/try", { sql })}>
-      Try its SQL
+      Test SQL
     </a>
   );
   return (
@@ -118,7 +118,7 @@ function DeadLetters({ named, total }: { named: Named; total: number }) {
   const [isShown, setShown] = useState(false);
   const mayLook = useMay("administrator");
   const done = (verb: string) => (answer: Schemas["DeadLettersTaken"]) =>
-    `${verb} ${plural(answer.taken, "dead letter")}.${answer.remaining > 0 ? ` Repeat it for the other ${count(answer.remaining)}.` : ""}`;
+    `${verb} ${plural(answer.taken, "dead letter")}.${answer.remaining > 0 ? ` Repeat for the remaining ${count(answer.remaining)}.` : ""}`;
   const tools = total > 0 && (
     <>
       <FormAction
@@ -128,7 +128,7 @@ function DeadLetters({ named, total }: { named: Named; total: number }) {
         run={() => post("/v1/dead-letters/replay", named)}
         done={done("Replayed")}
       >
-        <p>All dead letters join the queue again. One that fails again comes back here.</p>
+        <p>This requeues all dead letters. Messages that fail again return to this list.</p>
       </FormAction>
       <FormAction
         label="Discard"
@@ -138,21 +138,21 @@ function DeadLetters({ named, total }: { named: Named; total: number }) {
         run={() => post("/v1/dead-letters/discard", named)}
         done={done("Discarded")}
       >
-        <p>All dead letters are deleted. This can't be undone.</p>
+        <p>This deletes all dead letters and cannot be undone.</p>
       </FormAction>
     </>
   );
   const offer = mayLook ? (
     <button type="button" onClick={() => setShown(true)}>
-      Show the oldest
+      Show oldest
     </button>
   ) : (
-    "Their payloads need the role administrator."
+    "Viewing dead letters requires the administrator role."
   );
   return (
     <Card title="Dead letters" tools={tools}>
       {total === 0 && (
-        <Empty title="No dead letters">A message that can't be delivered is kept here, for a replay.</Empty>
+        <Empty title="No dead letters">Undeliverable messages are stored here so that you can replay them.</Empty>
       )}
       {total > 0 && (isShown ? <Letters named={named} /> : <Empty title={plural(total, "dead letter")}>{offer}</Empty>)}
     </Card>
@@ -171,7 +171,7 @@ function Letters({ named }: { named: Named }) {
             { title: "Published", minor: true, cell: (row) => <Time seconds={row.published_at} /> },
             { title: "Topic", cell: (row) => <Name text={row.topic} /> },
             { title: "Publisher", minor: true, cell: (row) => <ClientLink id={row.client_id} /> },
-            { title: "Why", kind: "prose", cell: (row) => <Sentence text={row.reason} /> },
+            { title: "Reason", kind: "prose", cell: (row) => <Sentence text={row.reason} /> },
             {
               title: "Payload",
               cell: (row) => (

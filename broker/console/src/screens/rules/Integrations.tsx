@@ -35,7 +35,7 @@ export function Integrations() {
             id={({ kind, name }) => kind + name}
             empty={
               <Empty title="No rules, sinks or bridges">
-                A rule sends messages on to a database, Kafka or a topic. <a href={href("/rules/try")}>Try its SQL</a>,
+                A rule forwards messages to a database, Kafka or a topic. <a href={href("/rules/try")}>Test the SQL</a>,
                 and then apply it as an MqttRule, or add it to a stand-alone broker's configuration.
               </Empty>
             }
@@ -57,7 +57,7 @@ export function Integrations() {
                 cell: (row) => <Count value={row.counts.delivered} />,
               },
               {
-                title: "Waiting",
+                title: "Queued",
                 kind: "number",
                 cell: ({ queue, backlog }) => (queue ? <Count value={queue.messages + (backlog?.lag ?? 0)} /> : "–"),
               },

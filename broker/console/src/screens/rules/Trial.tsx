@@ -1,4 +1,4 @@
-// Tries a rule's SQL on a sample or on live traffic. Nothing is sent or stored.
+// Tests a rule's SQL on a sample or on live traffic. Nothing is sent or stored.
 
 import { post } from "../../api/client";
 import { useQuery } from "../../api/query";
@@ -37,7 +37,7 @@ export function Trial() {
             <OnTraffic key={filter} sql={sql} filter={filter} />
           ))}
           {checked.data && !checked.data.error && filters.length === 0 && (
-            <Empty title="This query reads only events">Try it on a sample.</Empty>
+            <Empty title="This query reads only events">Test it with a sample message.</Empty>
           )}
         </NeedsRole>
       )}
@@ -47,10 +47,10 @@ export function Trial() {
 
 export function TryOn({ on }: { on: "sample" | "live" }) {
   const options = [
-    ["sample", "A sample"],
+    ["sample", "Sample"],
     ["live", "Live traffic"],
   ] as const;
-  return <Choice label="Try it on" options={options} value={on} choose={(on) => setParams({ on })} />;
+  return <Choice label="Test input" options={options} value={on} choose={(on) => setParams({ on })} />;
 }
 
 function OnSample({ sql, filter }: { sql: string; filter?: string }) {
@@ -59,9 +59,9 @@ function OnSample({ sql, filter }: { sql: string; filter?: string }) {
   const client_id = useParam("client", "pump-17");
   return (
     <Card title="Sample">
-      <Question key={topic} names={["topic", "client", "payload"]} submit="Try">
+      <Question key={topic} names={["topic", "client", "payload"]} submit="Test">
         <Field label="Topic" name="topic" initial={topic} required />
-        <Field label="Client identifier" name="client" initial={client_id} />
+        <Field label="Client ID" name="client" initial={client_id} />
         <Field label="Payload" name="payload" initial={payload} />
       </Question>
       {topic && <Results sql={sql} samples={[{ topic, client_id, payload_base64: toBase64(payload) }]} />}
@@ -84,7 +84,7 @@ function OnTraffic({ sql, filter }: { sql: string; filter: string }) {
   );
 }
 
-/** With `everyMs`, the latest samples are tried at that pace, however fast they come. */
+/** With `everyMs`, tests the latest samples at that interval, regardless of the message rate. */
 function Results({ sql, samples, everyMs }: { sql: string; samples: Sample[]; everyMs?: number }) {
   const tried = async () => {
     const { results } = await post("/v1/rules/test", { sql, messages: samples });

@@ -1,4 +1,4 @@
-// Writes a schema, and tries it on a sample or on live traffic. Nothing is enforced or stored.
+// Edits a schema and tests it on a sample or on live traffic. Nothing is enforced or stored.
 
 import { useState } from "preact/hooks";
 import { type Body, post, type Schemas } from "../../api/client";
@@ -55,7 +55,7 @@ export function Draft() {
   return (
     <div class="split even">
       <div class="stack">
-        <Card title={trial.name ? `The next version of ${trial.name}` : "A new schema"} tools={tools}>
+        <Card title={trial.name ? `New version of ${trial.name}` : "New schema"} tools={tools}>
           {format === "sparkplug_b" ? (
             <Empty title="Sparkplug B needs no definition" />
           ) : (
@@ -63,7 +63,7 @@ export function Draft() {
           )}
           {format === "protobuf" && (
             <div class="padded">
-              <Search label="Message, if there are several" param="message" />
+              <Search label="Message type (if there are several)" param="message" />
             </div>
           )}
           <Mistake mistake={data?.error} error={error} />
@@ -79,13 +79,13 @@ export function Draft() {
           ))}
         </Card>
         {data?.manifest && (
-          <Card title="As a manifest" tools={<Copy label="Copy as manifest" text={data.manifest} />}>
+          <Card title="Manifest" tools={<Copy label="Copy as manifest" text={data.manifest} />}>
             <Code label="Manifest" text={data.manifest} />
           </Card>
         )}
       </div>
       <div class="stack">
-        <Card title="Trial" tools={<TryOn on={on} />}>
+        <Card title="Test" tools={<TryOn on={on} />}>
           {on === "sample" ? (
             <OnSample trial={trial} filter={filter} />
           ) : (
@@ -112,9 +112,9 @@ function OnSample({ trial, filter }: { trial: Trial; filter: string }) {
   const samples = () => [{ topic, payload_base64: toBase64(isText ? payload : fromHex(payload)) }];
   return (
     <>
-      <Question names={["topic", param]} submit="Try">
+      <Question names={["topic", param]} submit="Test">
         <Field label="Topic" name="topic" initial={topic} required />
-        <Field label={isText ? "Payload" : "Payload, in hex"} name={param} initial={payload} />
+        <Field label={isText ? "Payload" : "Payload (hex)"} name={param} initial={payload} />
       </Question>
       {payload && <Verdicts trial={trial} samples={samples} sampleKey={[topic, payload]} />}
     </>
@@ -134,10 +134,10 @@ function OnTraffic({ trial, filter, begin }: { trial: Trial; filter: string; beg
       <LiveTools live={live} />
       {samples.length > 0 && (
         <Action
-          label="Learn a schema"
+          label="Infer schema"
           least="operator"
           run={learn}
-          done={(used) => `Learnt from ${plural(used, "message")}.`}
+          done={(used) => `Schema inferred from ${plural(used, "message")}.`}
         />
       )}
     </>
@@ -148,7 +148,7 @@ function OnTraffic({ trial, filter, begin }: { trial: Trial; filter: string; beg
       {samples.length > 0 ? (
         <Verdicts trial={trial} samples={() => samples} everyMs={1000} />
       ) : (
-        <Empty title="Waiting for a message">This trial leaves out payloads above 16 KiB.</Empty>
+        <Empty title="Waiting for a message">The test skips payloads larger than 16 KiB.</Empty>
       )}
     </Card>
   );
@@ -157,7 +157,7 @@ function OnTraffic({ trial, filter, begin }: { trial: Trial; filter: string; beg
 interface VerdictsProps {
   trial: Trial;
   samples: () => Sample[];
-  /** A change of this tries them again, as does `everyMs`. */
+  /** The samples are validated again when this key changes, and every `everyMs`. */
   sampleKey?: unknown;
   everyMs?: number;
 }
@@ -181,7 +181,7 @@ function Verdicts({ trial, samples, sampleKey, everyMs }: VerdictsProps) {
               empty={null}
               columns={[
                 all > 1 && { title: "Publisher", cell: (row) => <Name text={row.client_id} /> },
-                { title: "Why", kind: "prose", cell: (row) => <Sentence text={row.why} /> },
+                { title: "Reason", kind: "prose", cell: (row) => <Sentence text={row.why} /> },
                 { title: "Payload", minor: true, cell: (row) => <PayloadLine payload={payloadOf(row)} /> },
               ]}
             />

@@ -1,4 +1,4 @@
-// One schema: its versions, its last failures, and its flagged messages.
+// Schema details: versions, recent validation failures and flagged messages.
 
 import { useState } from "preact/hooks";
 import { post, type Schemas } from "../../api/client";
@@ -20,11 +20,11 @@ import { State } from "./SchemaList";
 type Detail = Schemas["GatheredSchemaDetail"];
 
 const OUTCOMES: Record<Schemas["SchemaOutcome"], string> = {
-  refused: "Nobody gets it, and its publisher learns why",
-  diverted: "It goes to another topic",
-  flagged: "It is delivered, and kept for review",
-  disconnected: "Nobody gets it, and its publisher is disconnected",
-  noted: "It is counted",
+  refused: "Reject the message and report the reason to the publisher",
+  diverted: "Divert the message to another topic",
+  flagged: "Deliver the message and flag it for review",
+  disconnected: "Reject the message and disconnect the publisher",
+  noted: "Only count the failure",
 };
 
 export function Schema() {
@@ -73,7 +73,7 @@ function Parts({ detail }: { detail: Detail }) {
             <Facts
               rows={{
                 Origin: <Origin source={detail.summary} />,
-                Topics: <Name text={topics.join(", ") || null} none="none: only rules use it" />,
+                Topics: <Name text={topics.join(", ") || null} none="none (used only by rules)" />,
                 "On failure": OUTCOMES[on_failure],
                 Compatibility: detail.compatibility,
                 Behaviour: detail.behaviour.join(" "),
@@ -90,16 +90,16 @@ function Parts({ detail }: { detail: Detail }) {
 
 function Failures({ failures }: { failures: Schemas["SchemaFailure"][] }) {
   return (
-    <Card title="Last failures">
+    <Card title="Recent failures">
       <Table
-        label="Last failures"
+        label="Recent failures"
         rows={failures}
         empty={<Empty title="No failures">Every message has passed since the brokers started.</Empty>}
         columns={[
           { title: "Time", minor: true, cell: (row) => <Time ms={row.at_ms} /> },
           { title: "Publisher", cell: (row) => <ClientLink id={row.client_id} /> },
           {
-            title: "Why",
+            title: "Reason",
             kind: "prose",
             cell: (row) => (
               <>
@@ -127,7 +127,7 @@ function Versions({ detail: { versions, summary } }: { detail: Detail }) {
         label="Versions"
         rows={rows}
         id={({ version }) => version}
-        empty={<Empty title="No versions">Every payload fits.</Empty>}
+        empty={<Empty title="No versions">Any payload is valid.</Empty>}
         columns={[
           { title: "Version", cell: ({ version, retired }) => (retired ? `${version}, retired` : version) },
           { title: "Format", minor: true, cell: ({ definition }) => FORMATS[definition.format] },
@@ -160,7 +160,7 @@ function Definition({ detail: { versions, summary } }: { detail: Detail }) {
         class="button"
         href={href("/schemas/try", { name: summary.name, filter: summary.topics[0], format, message, source })}
       >
-        Write the next version
+        Draft new version
       </a>
     </>
   );
@@ -182,20 +182,20 @@ function Flagged({ name, total }: { name: string; total: number }) {
       run={() => post("/v1/schemas/flagged/discard", { name })}
       done={({ taken }) => `Discarded ${plural(taken, "flagged message")}.`}
     >
-      <p>All flagged messages are deleted. This can't be undone.</p>
+      <p>This deletes all flagged messages and cannot be undone.</p>
     </FormAction>
   );
   return (
     <Card title="Flagged messages" tools={discard}>
       {total === 0 && <Empty title="Nothing to review" />}
       {total > 0 && (
-        <NeedsRole least="operator" what="A payload">
+        <NeedsRole least="operator" what="Payload access">
           {isShown ? (
             <Oldest name={name} />
           ) : (
             <Empty title={plural(total, "flagged message")}>
               <button type="button" onClick={() => setShown(true)}>
-                Show the oldest
+                Show oldest
               </button>
             </Empty>
           )}
@@ -219,7 +219,7 @@ function Oldest({ name }: { name: string }) {
             columns={[
               { title: "Published", minor: true, cell: (row) => <Time ms={row.at_ms} /> },
               { title: "Publisher", minor: true, cell: (row) => <ClientLink id={row.client_id} /> },
-              { title: "Why", kind: "prose", cell: (row) => <Sentence text={row.reason} /> },
+              { title: "Reason", kind: "prose", cell: (row) => <Sentence text={row.reason} /> },
               {
                 title: "Payload",
                 cell: (row) => (
@@ -234,7 +234,7 @@ function Oldest({ name }: { name: string }) {
       </Loaded>
       {shown && (
         <Dialog title="Flagged message" close={() => show(undefined)}>
-          <Facts rows={{ Topic: <Name text={shown.topic} />, Why: <Sentence text={shown.reason} /> }} />
+          <Facts rows={{ Topic: <Name text={shown.topic} />, Reason: <Sentence text={shown.reason} /> }} />
           <Payload topic={shown.topic} payload={shown.payload} />
         </Dialog>
       )}

@@ -1,4 +1,4 @@
-// The schemas, with what passes and what fails.
+// Lists schemas with their validation counts.
 
 import { get, type Schemas } from "../../api/client";
 import { useQuery } from "../../api/query";
@@ -42,8 +42,8 @@ export function SchemaList() {
             id={({ name }) => name}
             empty={
               <Empty title="No schemas">
-                A schema stops bad payloads at the broker.{" "}
-                <a href={href("/schemas/try", { on: "live" })}>Learn one from live traffic</a>, and then apply it as an
+                A schema validates payloads at the broker.{" "}
+                <a href={href("/schemas/try", { on: "live" })}>Infer one from live traffic</a>, and then apply it as an
                 MqttSchema, or add it to a stand-alone broker's configuration.
               </Empty>
             }

@@ -1,4 +1,4 @@
-// A stream's messages by time and topic. Each read of payloads is audited, so nothing here polls.
+// Browses a stream by time and topic. Payload access is audited, so this view does not poll.
 
 import { post, type Schemas } from "../../api/client";
 import { usePages, useQuery } from "../../api/query";
@@ -43,7 +43,7 @@ export function Browse({ name }: { name: string }) {
     <>
       <Selector {...selection} />
       <Card title="Chart">
-        <NeedsRole least="operator" what="A number from payloads">
+        <NeedsRole least="operator" what="Charting payload values">
           <Series selection={selection} samples={pages.data?.messages ?? []} />
         </NeedsRole>
       </Card>
@@ -52,7 +52,7 @@ export function Browse({ name }: { name: string }) {
       </Card>
       {open && (
         <Dialog title={`Message ${Number(open)}`} close={() => setParams({ open: null })}>
-          <NeedsRole least="operator" what="A payload">
+          <NeedsRole least="operator" what="Payload access">
             <Opened name={name} id={Number(open)} />
           </NeedsRole>
         </Dialog>
@@ -76,7 +76,7 @@ function Selector({ start, end, filter }: Selection) {
     <Card title="Time and topic" tools={ranges}>
       <Form key={JSON.stringify([start, end, filter])} inline run={show}>
         <Field label="From" name="start" initial={toTyped(start ?? "")} placeholder="first" />
-        <Field label="Until" name="end" initial={toTyped(end ?? "")} placeholder="the newest" />
+        <Field label="Until" name="end" initial={toTyped(end ?? "")} placeholder="latest" />
         <Field label="Topic filter" name="filter" initial={filter} placeholder="#" />
         <Submit>Show</Submit>
         <small class="whole">{START_FORMS}</small>
@@ -87,9 +87,9 @@ function Selector({ start, end, filter }: Selection) {
 
 function Rows({ messages, more, next }: Schemas["StreamPage"]) {
   const empty = more ? (
-    <Empty title="No match so far">The search has reached {stamp(Number(next) / 1000)}. The next page goes on.</Empty>
+    <Empty title="No match so far">The search has reached {stamp(Number(next) / 1000)}. Select Next to continue.</Empty>
   ) : (
-    <Empty title="No messages">The stream has none of this time and topic.</Empty>
+    <Empty title="No messages">No stored message matches this time range and topic filter.</Empty>
   );
   const mayLook = useMay("operator");
   return (
@@ -133,7 +133,7 @@ function Opened({ name, id }: { name: string; id: number }) {
             user_properties={message.user_properties.map(({ name, value }) => [name, value])}
           />
         ) : (
-          <Empty title="The message is gone" />
+          <Empty title="The message no longer exists" />
         )
       }
     </Loaded>

@@ -1,4 +1,4 @@
-// One number of a stream's payloads over time. The broker sums it up, so a long range is a short answer.
+// Charts a numeric payload field over time. The broker aggregates the values to keep the response small.
 
 import { type Body, post, type Schemas } from "../../api/client";
 import { useQuery } from "../../api/query";
@@ -13,7 +13,7 @@ export type Selection = Pick<Body<"/v1/streams/read">, "name" | "start" | "end" 
 
 const OFFERED_MAX = 12;
 
-/** A path in the SQL of rules, whose arrays begin at 1. */
+/** Converts a JSON path to a rule SQL expression, in which array indices start at 1. */
 function expressionOf(path: Path): string {
   const steps = path.map((step) => {
     if (typeof step === "number") return `[${step + 1}]`;
@@ -22,7 +22,7 @@ function expressionOf(path: Path): string {
   return `payload${steps.join("")}`;
 }
 
-/** It offers the numbers that the `samples` have. */
+/** Suggests the numeric fields found in `samples`. */
 export function Series({ selection, samples }: { selection: Selection; samples: Schemas["StreamMessage"][] }) {
   const value = useParam("value");
   const found = samples.flatMap(({ payload }) => [
@@ -33,11 +33,11 @@ export function Series({ selection, samples }: { selection: Selection; samples: 
   return (
     <>
       <Question names={["value"]} submit="Chart">
-        <Field label="Number, in the SQL of rules" name="value" initial={value} placeholder="payload.temperature" />
+        <Field label="Value (SQL expression)" name="value" initial={value} placeholder="payload.temperature" />
       </Question>
       {options.length > 0 && (
         <div class="padded">
-          <Choice label="Number to chart" options={options} value={value} choose={(value) => ask({ value })} />
+          <Choice label="Field to chart" options={options} value={value} choose={(value) => ask({ value })} />
         </div>
       )}
       {value && <Lines request={{ ...selection, value }} />}
@@ -52,16 +52,19 @@ function Lines({ request }: { request: Body<"/v1/streams/series"> }) {
         const line = (of: "mean" | "min" | "max") => points.map((point) => point[of]);
         const isSpread = points.some(({ min, max }) => min < max);
         const numbers = points.reduce((sum, { count }) => sum + count, 0);
-        const without = skipped > 0 && `${plural(skipped, "message")} gave no number.`;
+        const without = skipped > 0 && `${plural(skipped, "message")} had no numeric value.`;
         return (
           <>
             {sampled && (
               <Notice tone="info">
-                Only the first messages of each interval count, so a peak may be missing. A shorter range has them all.
+                The chart samples the first messages of each interval and may miss peaks. Select a shorter range to
+                include every message.
               </Notice>
             )}
             {numbers === 0 ? (
-              <Empty title="No numbers">{without || "No message matches this time and topic."}</Empty>
+              <Empty title="No numeric values">
+                {without || "No message matches this time range and topic filter."}
+              </Empty>
             ) : (
               <>
                 <Chart
@@ -72,7 +75,7 @@ function Lines({ request }: { request: Body<"/v1/streams/series"> }) {
                   isFree
                 />
                 <p class="padded faint">
-                  {plural(numbers, "number")} in intervals of {micros(step_ms * 1000)}. {without}
+                  {plural(numbers, "value")} in intervals of {micros(step_ms * 1000)}. {without}
                 </p>
               </>
             )}

@@ -1,4 +1,4 @@
-// One stream: its size, its groups and its messages.
+// Stream details: size, consumer groups and messages.
 
 import { type Body, post, type Schemas } from "../../api/client";
 import { useParam } from "../../app/place";
@@ -38,7 +38,7 @@ export function Stream() {
               <Definition name={name} stream={status.stream} />
             </>
           ) : (
-            <Empty title="There is no such stream">It was deleted, or it is not in force yet.</Empty>
+            <Empty title="No such stream">It was deleted, or it is not active yet.</Empty>
           )
         }
       </Loaded>
@@ -56,7 +56,11 @@ function Numbers({ stream }: { stream: Contents }) {
   };
   return (
     <>
-      {stream.refusing && <Notice tone="bad">It refuses publishers. Give it more bytes, or a shorter age.</Notice>}
+      {stream.refusing && (
+        <Notice tone="bad">
+          The stream is full and is refusing new messages. Increase its size limit or reduce its retention period.
+        </Notice>
+      )}
       <Figures figures={figures} />
     </>
   );
@@ -75,7 +79,7 @@ function Definition({ name, stream }: { name: string; stream: Contents }) {
           )),
           Retention: bytes(stream.bytes_max) + (age ? `, ${duration(age)}` : ""),
           "When full": stream.refuses_when_full ? "refuses new messages" : "drops the oldest messages",
-          "Clients read": <code>$stream/{name}/@first/#</code>,
+          "Replay filter": <code>$stream/{name}/@first/#</code>,
         }}
       />
     </Card>
@@ -84,14 +88,14 @@ function Definition({ name, stream }: { name: string; stream: Contents }) {
 
 function Groups({ name, groups }: { name: string; groups: Contents["groups"] }) {
   return (
-    <Card title="Groups">
+    <Card title="Consumer groups">
       <Table
-        label="Groups"
+        label="Consumer groups"
         rows={groups}
         id={(row) => row.name}
         empty={
-          <Empty title="No groups">
-            Subscribers of <code>$share/GROUP/$stream/{name}/#</code> share the work and one position.
+          <Empty title="No consumer groups">
+            Subscribers of <code>$share/GROUP/$stream/{name}/#</code> form a consumer group with a shared read position.
           </Empty>
         }
         columns={[
@@ -100,7 +104,12 @@ function Groups({ name, groups }: { name: string; groups: Contents["groups"] }) 
           { title: "Lag", kind: "number", cell: (row) => <Count value={row.lag} /> },
           { title: "Delay", kind: "number", cell: (row) => delayOf({ waiting_since: row.oldest_at }) },
           { title: "In flight", kind: "number", minor: true, cell: (row) => <Count value={row.in_flight} /> },
-          { title: "Given up", kind: "number", minor: true, cell: (row) => <Count value={row.given_up} tone="warn" /> },
+          {
+            title: "Abandoned",
+            kind: "number",
+            minor: true,
+            cell: (row) => <Count value={row.given_up} tone="warn" />,
+          },
           { title: "Missed", kind: "number", minor: true, cell: (row) => <Count value={row.missed} tone="bad" /> },
           {
             title: "Actions",
@@ -127,10 +136,10 @@ function Rewind({ name, group }: Body<"/v1/streams/groups/delete">) {
       done={({ lag }) => `The group has ${plural(lag, "message")} to read.`}
     >
       <p>
-        The group <Name text={group} /> goes on from another place. An earlier place repeats messages, and a later one
-        skips them.
+        The group <Name text={group} /> resumes from a new position. An earlier position redelivers messages, and a
+        later one skips them.
       </p>
-      <Field label="Go on from" name="start" hint={START_FORMS} required />
+      <Field label="Resume from" name="start" hint={START_FORMS} required />
     </FormAction>
   );
 }
@@ -138,13 +147,13 @@ function Rewind({ name, group }: Body<"/v1/streams/groups/delete">) {
 function Delete({ name, group }: Body<"/v1/streams/groups/delete">) {
   return (
     <FormAction
-      label="Delete the group"
+      label="Delete group"
       icon="bin"
       least="administrator"
       danger
       submit="Delete"
       run={() => post("/v1/streams/groups/delete", { name, group })}
-      done={({ deleted }) => (deleted ? "The group is deleted." : "The group was gone already.")}
+      done={({ deleted }) => (deleted ? "Consumer group deleted." : "The group was already deleted.")}
     >
       <p>
         The group <Name text={group} /> loses its position, and its members are disconnected. The stream keeps its

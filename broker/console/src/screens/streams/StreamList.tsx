@@ -1,4 +1,4 @@
-// All streams, with their size and their slowest group.
+// Lists streams with their size and largest consumer group lag.
 
 import { get, type Schemas } from "../../api/client";
 import { useQuery } from "../../api/query";
@@ -29,8 +29,8 @@ export function StreamList() {
             id={(row) => row.name}
             empty={
               <Empty title="No streams">
-                A stream keeps the messages of its topics, so that any client can read them again. Apply an MqttStream,
-                or add a stream to a stand-alone broker's configuration.
+                A stream stores the messages published to its topics so that clients can replay them. Apply an
+                MqttStream, or add a stream to a stand-alone broker's configuration.
               </Empty>
             }
             columns={[

@@ -1,10 +1,10 @@
-// A place in a stream. People type local times, but the API and links have UTC.
+// Stream positions. Users enter local times, but the API and URLs use UTC.
 
 import { stamp } from "../../text/format";
 
-export const START_FORMS = "Write first, new, -15m, a local time such as 2026-03-01 14:05, or a message's identifier.";
+export const START_FORMS = "Enter first, new, -15m, a local time such as 2026-03-01 14:05, or a message ID.";
 
-/** Any other text than a time stays as it is, and the broker judges it. */
+/** Converts a local time to UTC. Other input is passed through for the broker to validate. */
 export function toStart(typed: string): string {
   const text = typed.trim();
   const [, day, time = "00:00"] = /^(\d{4}-\d\d-\d\d)(?:[ T](.+))?$/.exec(text) ?? [];

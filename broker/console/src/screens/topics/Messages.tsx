@@ -29,7 +29,7 @@ export function useWatch(filter: string) {
 export function Messages() {
   const filter = useParam("filter");
   return (
-    <NeedsRole least="operator" what="This view shows payloads, which">
+    <NeedsRole least="operator" what="Publishing or subscribing">
       <div class="split">
         <div class="stack">
           <Card title="Subscribe">
@@ -41,8 +41,8 @@ export function Messages() {
             <Watch key={filter} filter={filter} />
           ) : (
             <Card>
-              <Empty title="Name a filter to see its messages">
-                You get what all brokers accept from now on. The audit trail notes that you looked.
+              <Empty title="Enter a topic filter to see messages">
+                This view shows new messages from all brokers. The audit trail records your access.
               </Empty>
             </Card>
           )}
@@ -68,9 +68,9 @@ function Watch({ filter }: { filter: string }) {
         empty={
           !live.error && (
             <Empty title="Waiting for a message">
-              No client has published to this filter since you subscribed. This view has neither{" "}
+              No client has published to this filter since you subscribed. This view shows neither{" "}
               <a href={href("/topics/retained", { search: filter })}>retained messages</a> nor <code>$SYS</code>, whose
-              numbers are on the overview.
+              metrics are on the overview.
             </Empty>
           )
         }
@@ -102,7 +102,7 @@ interface ContentProps
   publisher?: string | null;
 }
 
-/** One message in full. */
+/** Shows a message's properties and payload. */
 export function Content(message: ContentProps) {
   const { topic, publisher, content_type, response_topic, correlation_data, message_expiry_seconds: expiry } = message;
   const properties = message.user_properties?.map(([name, value]) => `${name}: ${value}`).join(", ");
@@ -126,7 +126,7 @@ export function Content(message: ContentProps) {
   );
 }
 
-/** A number of the payloads over time. `messages` has the newest first. */
+/** Charts a numeric payload field over time. `messages` is sorted newest first. */
 export function NumberChart({ messages }: { messages: Message[] }) {
   const wanted = useParam("field");
   const recent = messages.slice(0, CHART_POINTS_MAX).toSorted((one, other) => one.at_ms - other.at_ms);
@@ -139,7 +139,7 @@ export function NumberChart({ messages }: { messages: Message[] }) {
     <>
       {fields.length > 1 && (
         <div class="padded">
-          <Choice label="Number to chart" options={options} value={field} choose={(field) => setParams({ field })} />
+          <Choice label="Field to chart" options={options} value={field} choose={(field) => setParams({ field })} />
         </div>
       )}
       <Chart
@@ -157,7 +157,7 @@ function propertiesIn(text: string): { name: string; value: string }[] {
   const lines = text.split(/\r?\n/).filter((line) => line.trim() !== "");
   return lines.map((line) => {
     const [, name, value] = /^([^=]*)=(.*)$/s.exec(line) ?? [];
-    if (name === undefined || value === undefined) throw new Error("write each user property as name=value");
+    if (name === undefined || value === undefined) throw new Error("each user property must have the form name=value");
     return { name, value };
   });
 }
@@ -172,7 +172,7 @@ function Publish() {
       content_type: form("type") || null,
       user_properties: propertiesIn(form("properties")),
     });
-    tell(warning ?? "The message is published.", warning ? "warn" : "good");
+    tell(warning ?? "Message published.", warning ? "warn" : "good");
   };
   return (
     <Card title="Publish">
@@ -180,7 +180,7 @@ function Publish() {
         <Field label="Topic" name="topic" placeholder="plant/pump-17/command" required />
         <Field label="Payload" name="payload" rows={5} />
         <div class="row">
-          <Select label="Written as" name="form" options={["Text", "Hex"]} />
+          <Select label="Encoding" name="form" options={["Text", "Hex"]} />
           <Select label="QoS" name="qos" options={["0", "1", "2"]} initial="1" />
           <Tick label="Retain" name="retain" />
         </div>

@@ -1,4 +1,4 @@
-// Retained and delayed messages. A payload is fetched, and audited, only when somebody opens it.
+// Retained and delayed messages. A payload is fetched, and audited, only when the user opens it.
 
 import { post, type Schemas } from "../../api/client";
 import { usePages, useQuery } from "../../api/query";
@@ -15,7 +15,7 @@ import { Content } from "./Messages";
 type DelayedId = Schemas["DelayedId"];
 type Read = () => Promise<Schemas["MessageContent"] | null>;
 
-/** A text with a wildcard is a filter. Any other is a part of the topic. */
+/** Treats input with a wildcard as a topic filter, and other input as a substring search. */
 function useSelection(): { filter?: string; search?: string } {
   const search = useParam("search");
   if (!search) return {};
@@ -32,7 +32,7 @@ export function Retained() {
     5000,
   );
   return (
-    <Card tools={<Search label="Search topics, or give a filter" />}>
+    <Card tools={<Search label="Search by topic or topic filter" />}>
       <Loaded query={pages}>
         {({ items }) => (
           <Table
@@ -41,7 +41,7 @@ export function Retained() {
             id={(row) => row.topic}
             empty={
               <Empty title="No retained messages">
-                A message with the flag RETAIN stays here, for every new subscriber of its topic.
+                Messages published with the RETAIN flag are stored here and sent to new subscribers.
               </Empty>
             }
             columns={[
@@ -73,7 +73,7 @@ export function Delayed() {
     5000,
   );
   return (
-    <Card tools={<Search label="Search topics, or give a filter" />}>
+    <Card tools={<Search label="Search by topic or topic filter" />}>
       <Loaded query={pages}>
         {({ items }) => (
           <Table
@@ -82,7 +82,7 @@ export function Delayed() {
             id={(row) => JSON.stringify(row.id)}
             empty={
               <Empty title="No delayed messages">
-                A message to <code>$delayed/60/TOPIC</code> waits here for 60 seconds.
+                A message to <code>$delayed/60/TOPIC</code> is delayed for 60 seconds.
               </Empty>
             }
             columns={[
@@ -116,7 +116,7 @@ function Opener({ topic, open }: { topic: string; open: string }) {
 function Opened({ read }: { read: Read }) {
   return (
     <Dialog title="Message" close={() => setParams({ open: null })}>
-      <NeedsRole least="operator" what="A payload">
+      <NeedsRole least="operator" what="Payload access">
         <Stored read={read} />
       </NeedsRole>
     </Dialog>
@@ -130,7 +130,7 @@ function Stored({ read }: { read: Read }) {
         message ? (
           <Content {...message} user_properties={message.user_properties.map(({ name, value }) => [name, value])} />
         ) : (
-          <Empty title="The message is gone" />
+          <Empty title="The message no longer exists" />
         )
       }
     </Loaded>
@@ -139,11 +139,11 @@ function Stored({ read }: { read: Read }) {
 
 function Delete({ topic, run }: { topic: string; run: () => Promise<Schemas["EntryDeleted"]> }) {
   const done = ({ deleted }: Schemas["EntryDeleted"]) =>
-    deleted ? "The message is deleted." : "The message was gone already.";
+    deleted ? "Message deleted." : "The message was already deleted.";
   return (
-    <FormAction label="Delete the message" icon="bin" least="operator" danger submit="Delete" run={run} done={done}>
+    <FormAction label="Delete message" icon="bin" least="operator" danger submit="Delete" run={run} done={done}>
       <p>
-        The message on <Name text={topic} /> is deleted on all brokers. This can't be undone.
+        The message on <Name text={topic} /> will be deleted from all brokers. This cannot be undone.
       </p>
     </FormAction>
   );

@@ -1,4 +1,4 @@
-// Who has subscribed to what, alone or in a shared group.
+// Lists subscriptions and shared subscriptions.
 
 import { post, type Schemas } from "../../api/client";
 import { usePages } from "../../api/query";
@@ -15,19 +15,17 @@ import { Presence } from "../clients/Clients";
 export function Unsubscribe({ clientId, filter }: { clientId: string; filter: string }) {
   return (
     <FormAction
-      label="Delete the subscription"
+      label="Delete subscription"
       icon="bin"
       least="operator"
       danger
       submit="Delete"
       run={() => post("/v1/subscriptions/delete", { client_id: clientId, filter })}
-      done={({ deleted }) =>
-        deleted ? "The subscription is deleted." : "No broker that answered had the subscription."
-      }
+      done={({ deleted }) => (deleted ? "Subscription deleted." : "No reachable broker has this subscription.")}
     >
       <p>
-        <Name text={clientId} /> gets no further messages for <Name text={filter} /> until it subscribes again. MQTT
-        can't tell it so.
+        <Name text={clientId} /> receives no further messages for <Name text={filter} /> until it subscribes again. MQTT
+        cannot notify the client of this change.
       </p>
     </FormAction>
   );
@@ -45,7 +43,7 @@ export function Subscriptions() {
   const tools = (
     <>
       <Search label="Search filter, client or user" />
-      <Search label="Only those that match this topic" param="topic" />
+      <Search label="Filter by matching topic" param="topic" />
     </>
   );
   return (
@@ -58,7 +56,7 @@ export function Subscriptions() {
             id={(row) => JSON.stringify([row.client_id, row.filter])}
             empty={
               <Empty title="No subscriptions">
-                A message without a subscriber reaches only rules and bridges, or stays if it is retained.
+                Without subscribers, messages reach only rules and bridges. Retained messages are still stored.
               </Empty>
             }
             columns={[
@@ -98,12 +96,12 @@ export function SharedGroups() {
         <Loaded query={pages}>
           {({ items }) => (
             <Table
-              label="Shared groups"
+              label="Shared subscriptions"
               rows={items}
               id={(row) => row.filter}
               isChosen={(row) => row === group}
               empty={
-                <Empty title="No shared groups">
+                <Empty title="No shared subscriptions">
                   Clients that subscribe to <code>$share/NAME/FILTER</code> share its messages.
                 </Empty>
               }
@@ -142,7 +140,7 @@ function Members({ group }: { group: Schemas["SharedGroup"] }) {
         label="Members"
         rows={group.members}
         id={(row) => row.client_id}
-        empty={<Empty title="It has no members" />}
+        empty={<Empty title="No members" />}
         columns={[
           { title: "Client", cell: (row) => <ClientLink id={row.client_id} /> },
           { title: "State", cell: (row) => <Presence connected={row.connected} /> },

@@ -1,4 +1,4 @@
-// What is published now. The brokers count and cut the tree, so the page only gets the open branches.
+// The live topic tree. The brokers aggregate the counts and return only the expanded branches.
 
 import { useEffect, useState } from "preact/hooks";
 import { post, type Schemas } from "../../api/client";
@@ -17,10 +17,10 @@ import { NumberChart, useWatch } from "./Messages";
 
 type Node = Schemas["TopicNode"];
 
-/** The brokers take no more. */
+/** The API's limit on expanded branches. */
 const OPEN_MAX = 100;
 
-/** The levels above a topic, each as a prefix. */
+/** Returns a topic's ancestors. */
 function above(topic: string): string[] {
   const levels = topic.split("/", OPEN_MAX).slice(0, -1);
   return levels.map((_, at) => levels.slice(0, at + 1).join("/"));
@@ -33,7 +33,7 @@ export function Tree() {
   const [open, setOpen] = useKept("branches", above(chosen));
   const request = { id, open, search: search || null, payloads: useMay("operator") };
   const tree = useQuery(() => post("/v1/topics/tree", request), id, 1000, "dialog");
-  // The last tree stays until the answer for the other branches is there.
+  // Keep showing the previous tree until the new response arrives.
   useEffect(tree.retry, [open, search]);
   const toggle = (topic: string) => {
     const others = open.filter((one) => one !== topic && !one.startsWith(`${topic}/`));
@@ -55,7 +55,7 @@ export function Tree() {
             ended ? (
               <Empty title="The tree has reached its time limit">
                 <button type="button" onClick={() => setId(viewId())}>
-                  Go on
+                  Resume
                 </button>
               </Empty>
             ) : (
@@ -74,10 +74,10 @@ export function Tree() {
 
 function Cut({ cut }: { cut: Schemas["TreeCut"] }) {
   const notes = [
-    cut.more && "Long lists are cut. A search finds their other topics.",
+    cut.more && "Long lists are truncated. Use search to find the remaining topics.",
     cut.unlisted_messages > 0 &&
-      `${plural(cut.unlisted_messages, "message")} count for a level above their topic, because the tree is full or the topic is too long. A search misses those topics, but a subscription shows them.`,
-    cut.sampled && "A busy broker looks at a sample, so the counts are estimates.",
+      `${plural(cut.unlisted_messages, "message")} counted under a parent topic, because the tree is full or the topic is too long. Search does not find those topics, but a subscription shows them.`,
+    cut.sampled && "A busy broker is sampling messages, so the counts are estimates.",
   ].filter(Boolean);
   return notes.length > 0 ? <Notice tone="info">{notes.join(" ")}</Notice> : null;
 }
@@ -124,9 +124,9 @@ function Nodes({ nodes, open, toggle, chosen, isFlat }: NodesProps) {
       id={(row) => row.topic}
       isChosen={(row) => chosen !== "" && row.topic === chosen}
       empty={
-        <Empty title={isFlat ? "No topic matches yet" : "Nothing is published right now"}>
-          The tree grows while you look at it. <a href={href("/topics/messages")}>Publish a message</a>, or see the{" "}
-          <a href={href("/topics/retained")}>retained ones</a>.
+        <Empty title={isFlat ? "No topic matches yet" : "No live traffic"}>
+          Topics appear as messages arrive. <a href={href("/topics/messages")}>Publish a message</a>, or see the{" "}
+          <a href={href("/topics/retained")}>retained messages</a>.
         </Empty>
       }
       columns={[
@@ -141,7 +141,7 @@ function Nodes({ nodes, open, toggle, chosen, isFlat }: NodesProps) {
         { title: "Rate", kind: "number", cell: (row) => `${short(row.messages_per_second)}/s` },
         { title: "Bytes", kind: "number", minor: true, cell: (row) => byteRate(row.bytes_per_second) },
         { title: "Messages", kind: "number", minor: true, cell: (row) => count(row.messages) },
-        { title: "Last", kind: "number", minor: true, cell: (row) => <Time ms={row.last_at_ms} /> },
+        { title: "Last seen", kind: "number", minor: true, cell: (row) => <Time ms={row.last_at_ms} /> },
       ]}
     />
   );
@@ -173,7 +173,7 @@ function Topic({ topic, node }: { topic: string; node?: Node }) {
             Retain: last?.retain && "yes",
           }}
         />
-        <NeedsRole least="operator" what="A payload">
+        <NeedsRole least="operator" what="Payload access">
           <Values topic={topic} known={last?.payload} />
         </NeedsRole>
       </Card>

@@ -1,18 +1,18 @@
-// Watched messages as samples for a trial.
+// Converts live messages to samples for rule and schema tests.
 
 import type { Body, Schemas } from "../../api/client";
 import { isWhole } from "../../text/payload";
 
 export type Sample = NonNullable<Body<"/v1/rules/test">["messages"]>[number];
 
-/** The request for a trial stays below the broker's limit. */
+/** Keeps a test request below the broker's size limit. */
 const CHARACTERS_MAX = 400_000;
 
 export function payloadOf({ payload_base64: base64 = "" }: Sample): Schemas["Payload"] {
   return { base64, bytes: atob(base64).length };
 }
 
-/** The first messages whose payloads were not cut. */
+/** The first messages whose payloads were not truncated. */
 export function samplesOf(messages: Schemas["WatchedMessage"][], most: number): Sample[] {
   const samples: Sample[] = [];
   let characters = 0;

@@ -1,4 +1,4 @@
-// The way of a message that is not sent.
+// Shows how a message would be routed, without publishing it.
 
 import type { ComponentChildren } from "preact";
 import { type Body, post, type Schemas } from "../../api/client";
@@ -29,9 +29,9 @@ const TONES: Record<Schemas["WayOutcome"] | Schemas["WayIntegrationOutcome"], To
 };
 
 const RETAINED: Record<Schemas["WayRetained"], string> = {
-  stored: "It becomes the topic's retained message",
-  removed: "It removes the topic's retained message",
-  refused: "The retained messages are at their limit",
+  stored: "The message is stored as the topic's retained message",
+  removed: "The topic's retained message is deleted",
+  refused: "The retained message limit has been reached",
 };
 
 export function Explain() {
@@ -50,8 +50,8 @@ export function Explain() {
     <>
       <Card>
         <Question names={["user", "client", "topic", "qos", "retain", "payload"]} submit="Explain">
-          <Field label="Publisher's user" name="user" initial={username} placeholder="anonymous" />
-          <Field label="Client identifier" name="client" initial={client} placeholder="the user's name" />
+          <Field label="Publisher username" name="user" initial={username} placeholder="anonymous" />
+          <Field label="Client ID" name="client" initial={client} placeholder="same as username" />
           <Field label="Topic" name="topic" initial={topic} required />
           <Field label="Payload" name="payload" initial={payload} placeholder='{"temperature": 91}' />
           <Select label="QoS" name="qos" options={["0", "1", "2"]} initial={qos} />
@@ -63,7 +63,8 @@ export function Explain() {
       ) : (
         <Card>
           <Empty title="Describe a message">
-            The brokers say whether it is allowed, which rules take it, and who gets it. Nothing is sent.
+            This dry run shows whether the message is authorised and which rules and subscribers receive it. Nothing is
+            published.
           </Empty>
         </Card>
       )}
@@ -100,30 +101,34 @@ function Step({ tone, title, why }: { tone: Tone; title: ComponentChildren; why?
 
 function Steps({ way }: { way: Way }) {
   const { right, rewritten_topic, delay_seconds, retained, drop_reason, counts } = way;
-  // A broker of an older version names no extensions.
+  // Older brokers omit the extension fields.
   const { extensions = [], deliver_hooks = [] } = way;
   const isExplained = [right.why, way.schemas].includes(drop_reason) || extensions.some(({ passes }) => !passes);
   const outcomes = Object.entries(counts).filter(([, number]) => number > 0);
   return (
-    <Card title="Its way">
+    <Card title="Route">
       <ol class="steps">
         {rewritten_topic && (
           <Step
             tone="info"
             title={
               <>
-                Its topic becomes <Name text={rewritten_topic} />
+                The topic is rewritten to <Name text={rewritten_topic} />
               </>
             }
           />
         )}
         <Step
           tone={right.allowed ? "good" : "bad"}
-          title={right.allowed ? "The client may publish it" : "The client may not publish it"}
+          title={right.allowed ? "The client may publish to this topic" : "The client may not publish to this topic"}
           why={right.why}
         />
         {way.schemas && (
-          <Step tone={way.schemas === drop_reason ? "bad" : "info"} title="Its topic has a schema" why={way.schemas} />
+          <Step
+            tone={way.schemas === drop_reason ? "bad" : "info"}
+            title="A schema applies to this topic"
+            why={way.schemas}
+          />
         )}
         {extensions.map(({ name, passes, why }) => (
           <Step
@@ -131,13 +136,13 @@ function Steps({ way }: { way: Way }) {
             tone={passes ? "info" : "bad"}
             title={
               <>
-                The extension <ExtensionLink name={name} /> sees it
+                The extension <ExtensionLink name={name} /> processes the message
               </>
             }
             why={why}
           />
         ))}
-        {delay_seconds != null && <Step tone="info" title={`It waits for ${duration(delay_seconds)}`} />}
+        {delay_seconds != null && <Step tone="info" title={`Delivery is delayed by ${duration(delay_seconds)}`} />}
         {retained && <Step tone={retained === "refused" ? "warn" : "good"} title={RETAINED[retained]} />}
         {way.integrations.map(({ kind, name, outcome, why }) => (
           <Step
@@ -149,7 +154,7 @@ function Steps({ way }: { way: Way }) {
                 <a href={kind === "stream" ? href("/stream", { name }) : href("/integration", { kind, name })}>
                   {name}
                 </a>{" "}
-                reads its topic
+                matches the topic
               </>
             }
             why={why}
@@ -158,7 +163,7 @@ function Steps({ way }: { way: Way }) {
         {outcomes.length > 0 && (
           <Step
             tone={counts.dropped + counts.denied > 0 ? "warn" : "good"}
-            title={`Receivers: ${outcomes.map(([outcome, number]) => `${count(number)} ${outcome}`).join(", ")}`}
+            title={`Subscribers: ${outcomes.map(([outcome, number]) => `${count(number)} ${outcome}`).join(", ")}`}
           />
         )}
         {deliver_hooks.map((name) => (
@@ -167,13 +172,15 @@ function Steps({ way }: { way: Way }) {
             tone="info"
             title={
               <>
-                The extension <ExtensionLink name={name} /> has the last word
+                The extension <ExtensionLink name={name} /> runs before delivery
               </>
             }
-            why="Its hook `deliver` may change or withhold the message for each receiver."
+            why="Its `deliver` hook can modify or drop the message for each subscriber."
           />
         ))}
-        {drop_reason && <Step tone="bad" title="Nobody gets it" why={isExplained ? undefined : drop_reason} />}
+        {drop_reason && (
+          <Step tone="bad" title="The message is not delivered" why={isExplained ? undefined : drop_reason} />
+        )}
       </ol>
     </Card>
   );
@@ -181,9 +188,12 @@ function Steps({ way }: { way: Way }) {
 
 function Receivers({ way }: { way: Way }) {
   return (
-    <Card title="Receivers" tools={way.more && <small>the first {way.receivers.length}, with losses first</small>}>
+    <Card
+      title="Subscribers"
+      tools={way.more && <small>the first {way.receivers.length}, undelivered at the top</small>}
+    >
       <Table
-        label="Receivers"
+        label="Subscribers"
         rows={way.receivers}
         empty={null}
         columns={[
@@ -193,7 +203,7 @@ function Receivers({ way }: { way: Way }) {
               row.client_id ? <ClientLink id={row.client_id} /> : `one of ${count(row.candidates)} members`,
           },
           { title: "Outcome", cell: ({ outcome }) => <Tag tone={TONES[outcome]}>{outcome}</Tag> },
-          { title: "Why", kind: "prose", cell: (row) => <Sentence text={row.why} /> },
+          { title: "Reason", kind: "prose", cell: (row) => <Sentence text={row.why} /> },
           { title: "Filter", minor: true, cell: (row) => <Name text={row.filter} /> },
           { title: "QoS", minor: true, cell: (row) => row.qos },
           { title: "Broker", minor: true, cell: (row) => <Name text={row.broker} /> },

@@ -1,4 +1,4 @@
-// Each packet of a client or a topic, from all brokers, with the rule that decided.
+// Traces the packets of a client or topic on all brokers, with the matching ACL rule.
 
 import { useState } from "preact/hooks";
 import { post, type Schemas } from "../../api/client";
@@ -23,7 +23,7 @@ const TONES: Record<Schemas["TraceVerdict"], Tone | undefined> = {
   none: undefined,
 };
 
-/** More rows at each poll would stall the page. */
+/** Rendering more rows on every poll would stall the page. */
 const ROWS_MAX = 100;
 
 export function Trace() {
@@ -37,16 +37,18 @@ export function Trace() {
     <>
       <Card>
         <Question names={["client", "topic", "payloads"]} submit="Trace">
-          <Field label="A client's identifier" name="client" initial={target.client_id} placeholder="pump-17" />
+          <Field label="Client ID" name="client" initial={target.client_id} placeholder="pump-17" />
           <Field label="Or a topic filter" name="topic" initial={target.topic} placeholder="plant/+/alarm" />
-          {mayLook && <Tick label="With payloads" name="payloads" initial={target.payloads} />}
+          {mayLook && <Tick label="Include payloads" name="payloads" initial={target.payloads} />}
         </Question>
       </Card>
       {Boolean(target.client_id) !== Boolean(target.topic) ? (
         <Packets key={JSON.stringify(target)} target={target} />
       ) : (
         <Card>
-          <Empty title={target.topic ? "Name either a client or a topic, not both" : "Name a client or a topic"}>
+          <Empty
+            title={target.topic ? "Enter either a client ID or a topic, not both" : "Enter a client ID or a topic"}
+          >
             A trace shows each packet on all brokers, with the rule that allowed or refused it. The client need not be
             connected yet.
           </Empty>
@@ -91,7 +93,7 @@ function Packets({ target }: { target: { client_id: string | null; topic: string
         label="Packets"
         rows={live.items.slice(0, ROWS_MAX)}
         id={(row) => row}
-        empty={!live.error && <Empty title="Waiting for a packet">No broker has seen one since the trace began.</Empty>}
+        empty={!live.error && <Empty title="Waiting for a packet">No matching packets since the trace started.</Empty>}
         columns={[
           { title: "Time", minor: true, cell: (row) => <Time ms={row.at_ms} form="clock" /> },
           !target.client_id && { title: "Client", cell: (row) => <ClientLink id={row.client_id} /> },
@@ -105,9 +107,9 @@ function Packets({ target }: { target: { client_id: string | null; topic: string
             ),
           },
           { title: "Topic", cell: (row) => <Name text={row.topic} none="" /> },
-          { title: "Verdict", cell: ({ verdict }) => TONES[verdict] && <Tag tone={TONES[verdict]}>{verdict}</Tag> },
+          { title: "Verdict", cell: ({ verdict }) => TONES[verdict] && <Tag tone={TONES[verdict]}>Result</Tag> },
           {
-            title: "Why",
+            title: "Reason",
             kind: "prose",
             cell: ({ why, role, origin }) => (
               <>
@@ -134,7 +136,7 @@ function Packets({ target }: { target: { client_id: string | null; topic: string
       />
       {live.items.length > ROWS_MAX && (
         <p class="faint note">
-          You see the latest {ROWS_MAX} packets. The download has the latest {count(LIVE_ITEMS_MAX)}.
+          Showing the latest {ROWS_MAX} packets. The download contains up to {count(LIVE_ITEMS_MAX)}.
         </p>
       )}
       {shown && (
