@@ -1,20 +1,20 @@
-# The two commands a newcomer needs are `make run` and `make test`; `make help` lists the rest.
+# Start with `make run` and `make test`. `make help` lists the other targets.
 SHELL        := /bin/bash
 .SHELLFLAGS  := -euo pipefail -c
 VERSION      := $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml | head -n 1)
 IMAGE_PREFIX ?= ghcr.io/dunlin
 TARGET       := $(or $(CARGO_TARGET_DIR),target)
 CARGO        ?= cargo
-# What `make verify` leaves out although it is not installed: VERIFY_WITHOUT="deny helm".
+# Tools whose checks `make verify` skips: VERIFY_WITHOUT="deny helm".
 VERIFY_WITHOUT ?=
 # How long each fuzz target runs: make fuzz SECONDS=600.
 SECONDS ?= 60
-# How many seeds are simulated, from which on: make sim SEEDS=1000 SEED=5000.
+# The number of simulation seeds, and the first seed: make sim SEEDS=1000 SEED=5000.
 SEEDS ?= 1000
 SEED ?= 1
-# How many faults real brokers meet: make chaos FAULTS=300 SEED=7.
+# The number of faults to inject: make chaos FAULTS=300 SEED=7.
 FAULTS ?= 300
-# A folder with programs that are built already, for sim, chaos, e2e and deb: make sim BINARIES=target/debug.
+# A directory of prebuilt binaries for sim, chaos, e2e and deb: make sim BINARIES=target/debug.
 BINARIES ?=
 BIN     := $(or $(BINARIES),$(TARGET)/release)
 RELEASE := $(if $(BINARIES),@true,$(CARGO) build --workspace --release)
@@ -23,13 +23,13 @@ NODE_VERSION := $(shell node --version 2>/dev/null)
 ifneq ($(NODE_VERSION),)
 export DUNLIN_NODE := $(NODE_VERSION)
 endif
-# The programs that users run.
+# The user-facing binaries.
 PROGRAMS := --bin mqtt-broker --bin mqtt-operator --bin kubectl-mqtt
 # An unoptimised build that shares every crate with `make test`.
 DEV_BUILD := $(CARGO) build --workspace --example test-features
 CONSOLE := broker/console
 BROWSER  = BINARIES=$(abspath $(or $(BINARIES),$(TARGET)/debug)) CHROMIUM=$${CHROMIUM:-$$(command -v chromium)}
-# What `cargo clippy` does, for any command of cargo. So rustdoc takes the crates that clippy has checked.
+# Runs any Cargo command through Clippy, so that rustdoc reuses the crates that Clippy has checked.
 LINTED   = RUSTC_WORKSPACE_WRAPPER=clippy-driver CLIPPY_ARGS=-Dwarnings $(CARGO)
 # The SDK and its example are outside the workspace.
 ON_SDK   = for crate in sdk/rust examples/extension; do CARGO_TARGET_DIR=$(TARGET)/tmp/sdk $(CARGO) $(1) --manifest-path $$crate/Cargo.toml $(2); done
@@ -41,61 +41,61 @@ CHECKS := $(addprefix check-,format clippy sdk console without-drivers rustdoc t
 
 .PHONY: $(CHECKS) help build build-quick run example-fleet example-pipeline example-bridge example-schemas example-extension example-stream test test-full test-console screenshot test-tools test-previous test-confined test-long sim chaos fuzz e2e e2e-pki bench bench-instructions bench-micro verify fix docs crds images push images-multiarch push-multiarch arm-test chart deb install-test clean
 
-help: ## what there is
+help: ## list the targets
 	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 25
 
-build: ## the release binaries: broker, operator and the tools that test and measure them
+build: ## build the release binaries, including the test and benchmark tools
 	$(CARGO) build --workspace --release $(PROGRAMS) --bin mqtt-broker-fleet --bin mqtt-bench --bin broker-sim --bin dunlin-e2e
 
-build-quick: ## the unoptimised broker, operator and plugin, in target/quick
+build-quick: ## build the unoptimised broker, operator and plugin into target/quick
 	$(DEV_BUILD) $(PROGRAMS)
 	@mkdir -p $(TARGET)/quick && ln -f $(addprefix $(TARGET)/debug/,$(filter-out --bin,$(PROGRAMS))) $(TARGET)/quick/
 
-run: build-quick ## three brokers on this machine from examples/quickstart, until Ctrl-C
+run: build-quick ## run a local three-broker cluster from examples/quickstart, until Ctrl-C
 	$(TARGET)/quick/mqtt-operator local up -f examples/quickstart/
 
-example-fleet: build-quick ## a few hundred simulated devices and the console on this machine, until Ctrl-C
+example-fleet: build-quick ## run a local cluster with a few hundred simulated devices, until Ctrl-C
 	$(DEV_BUILD) --bin example-fleet
 	@ln -f $(TARGET)/debug/example-fleet $(TARGET)/quick/
 	./examples/fleet/run.sh $(TARGET)/quick
 
-example-pipeline: ## devices, a rule and PostgreSQL on this machine
-example-bridge: ## a bridge to Mosquitto on this machine
-example-schemas: ## schemas that check JSON and Protobuf on this machine
-example-stream: ## messages by HTTP, a replay and a group on this machine
-example-extension: ## an extension in Rust that turns binary frames into JSON on this machine
+example-pipeline: ## write device messages to PostgreSQL with a rule
+example-bridge: ## bridge a broker to Mosquitto
+example-schemas: ## validate JSON and Protobuf payloads with schemas
+example-stream: ## publish over HTTP, replay a stream and use a consumer group
+example-extension: ## convert binary frames to JSON with a Rust extension
 example-pipeline example-bridge example-schemas example-extension example-stream: build-quick
 	./examples/$(@:example-%=%)/run.sh $(TARGET)/quick
 
-test: ## unit, golden and property tests, controllers, real brokers and clients on loopback (SLOW=1, CRATE=broker-core, ONLY=word)
+test: ## run the tests that need no Kubernetes cluster (SLOW=1, CRATE=broker-core, ONLY=word)
 	./e2e/test.sh
 
-test-full: ## the second tier: every scenario on kind, 200 simulation seeds, rustdoc, the build without drivers
+test-full: ## run the second tier: all kind scenarios, 200 simulation seeds, rustdoc and the build without drivers
 	./e2e/full.sh
 
-test-console: $(CONSOLE)/node_modules ## the console in Chromium, against real brokers (ONLY=word)
+test-console: $(CONSOLE)/node_modules ## test the console in Chromium against real brokers (ONLY=word)
 	$(if $(BINARIES),@true,$(DEV_BUILD) $(PROGRAMS) --bin example-fleet)
 	$(BROWSER) npm test --silent --prefix $(CONSOLE) -- $(if $(ONLY),--grep "$(ONLY)")
 
-screenshot: ## the README's picture of the console, from the example's fleet
+screenshot: ## update the console screenshot in the README
 	PICTURE=1 $(MAKE) --no-print-directory test-console
 
 $(CONSOLE)/node_modules: $(CONSOLE)/package-lock.json
 	npm ci --silent --ignore-scripts --prefix $(CONSOLE) && touch $@
 
-test-tools: ## fetch Paho, MQTT.js, encoders of Protobuf and Avro, a login service, AssemblyScript and Kafka for the tests that use them
+test-tools: ## download the optional test tools: MQTT clients, encoders, an OIDC provider, AssemblyScript and Kafka
 	./e2e/tools.sh
 
 test-previous: ## build the previous version once, and test upgrades from it (FROM=commit)
 	broker=$$(./e2e/previous.sh $(FROM)); DUNLIN_PREVIOUS_BROKER=$$broker ONLY=previous ./e2e/test.sh
 
-test-confined: ## extensions that misbehave, with the profiles release and quick
+test-confined: ## test the extension sandbox with the release and quick profiles
 	for profile in quick release; do \
 		$(CARGO) build --workspace --profile $$profile --bin mqtt-broker; \
 		DUNLIN_TEST_BROKER=$(abspath $(TARGET))/$$profile/mqtt-broker CRATE=broker ONLY=confined ./e2e/test.sh; \
 	done
 
-test-long: ## the tests that neither tier of CI has time for: the installation from git, fuzzing, chaos and arm64; and upgrades
+test-long: ## run the pre-release tests: upgrades, extension sandbox, installation from git, fuzzing, chaos and arm64
 	$(MAKE) test-previous
 	$(MAKE) test-previous FROM=$(OLDEST)
 	$(MAKE) test-confined
@@ -104,34 +104,34 @@ test-long: ## the tests that neither tier of CI has time for: the installation f
 	$(MAKE) chaos FAULTS=30
 	$(MAKE) arm-test
 
-sim: ## clusters under virtual time and seeded faults (SEEDS=1000 SEED=1)
+sim: ## simulate clusters with virtual time and seeded faults (SEEDS=1000 SEED=1)
 	$(RELEASE) --bin broker-sim
 	$(BIN)/broker-sim --seed $(SEED) --seeds $(SEEDS) --jobs $$(nproc)
 
-chaos: ## real brokers, partitions, kills and clients that count (FAULTS=300 SEED=1)
+chaos: ## partition and kill real brokers, and check message delivery (FAULTS=300 SEED=1)
 	$(RELEASE) --bin mqtt-broker --bin dunlin-e2e
 	$(BIN)/dunlin-e2e chaos --binaries $(BIN) --faults $(FAULTS) --seed $(SEED)
 
-fuzz: ## every fuzz target for a minute (SECONDS=600), two at a time
+fuzz: ## run each fuzz target for a minute (SECONDS=600), two at a time
 	FUZZ_SECONDS=$(SECONDS) ./e2e/fuzz/fuzz.sh
 
-e2e: ## the tests on kind: images, chart, Debian package, upgrade under traffic, node loss
+e2e: ## run the end-to-end tests on kind: images, chart, Debian package, upgrade under traffic, node loss
 	./e2e/kind.sh
 
-e2e-pki: ## the scenario with cert-manager on kind; E2E_ADDONS=COMMAND installs it and an ACME server
+e2e-pki: ## run the cert-manager scenario on kind; E2E_ADDONS=COMMAND must install cert-manager and an ACME server
 	@[ -n "$${E2E_ADDONS:-}" ] || { echo "set E2E_ADDONS to a command that installs cert-manager and step-ca: see CONTRIBUTING.md" >&2; exit 1; }
 	E2E_ONLY=cert-manager ./e2e/kind.sh
 
-install-test: ## install the programs from this repository's last commit, and run a cluster with them
+install-test: ## install the binaries from the last commit, and run a cluster with them
 	./e2e/install/git.sh
 
-bench: build ## the figures: CPU per message beside Mosquitto, a cluster's costs and failover, edit to enforced
+bench: build ## run the benchmarks: CPU per message compared with Mosquitto, cluster overhead, failover, ACL propagation
 	./e2e/bench.sh
 
-bench-instructions: ## instructions for a message and a connection, beside the previous version's (BESIDE=commit)
+bench-instructions: ## compare instructions per message and connection with the previous version (BESIDE=commit)
 	./e2e/instructions.sh $(BESIDE)
 
-bench-micro: ## decode, encode, match, rights, without sockets (ARGS='-- decode' selects)
+bench-micro: ## run the codec, topic matching and ACL microbenchmarks (filter with ARGS='-- decode')
 	$(CARGO) bench --package broker-core --bench micro $(ARGS)
 
 verify: ## read-only checks: format, lints, docs, layers, conformance, compatibility, licences, advisories, generated files
@@ -139,7 +139,7 @@ verify: ## read-only checks: format, lints, docs, layers, conformance, compatibi
 	@$(MAKE) --no-print-directory $(filter-out $(VERIFY_WITHOUT:deny=check-licences) $(VERIFY_WITHOUT:helm=check-charts) $(VERIFY_WITHOUT:npm=check-console),$(CHECKS))
 ifeq ($(filter machete,$(VERIFY_WITHOUT)),)
 	@if command -v cargo-machete >/dev/null; then $(CARGO) machete; \
-	else echo "cargo-machete is not installed: unused dependencies were not looked for (cargo install --locked cargo-machete)"; fi
+	else echo "cargo-machete is not installed: unused dependencies were not checked (cargo install --locked cargo-machete)"; fi
 endif
 
 check-format:
@@ -153,10 +153,10 @@ check-sdk:
 	else echo "Rust lacks the target $(WASM): the SDK's imports were not checked"; fi
 check-console: $(CONSOLE)/node_modules
 	npm run --silent check --prefix $(CONSOLE)
-# In a build of the workspace, the simulation would switch the drivers on again.
+# In a workspace build, the simulation crate would re-enable the drivers.
 check-without-drivers:
 	$(CARGO) clippy --quiet --package broker --no-default-features -- -D warnings
-# With --examples, cargo resolves the features of the tests, and compiles no library again.
+# With --examples, Cargo resolves the test features and recompiles no library.
 check-rustdoc:
 	RUSTDOC=$(CURDIR)/xtask/rustdoc-alone.sh RUSTDOCFLAGS="-D warnings" $(LINTED) doc --quiet --workspace --no-deps --lib --examples $(PROGRAMS) --bin dunlin-e2e --bin xtask --bin run-tests
 check-tree:
@@ -179,7 +179,7 @@ check-go:
 	@if command -v go >/dev/null; then cd examples/extension-login && ! gofmt -d . | grep . && GOOS=wasip1 GOARCH=wasm go vet -trimpath; \
 	else echo "go is not installed: examples/extension-login was not checked"; fi
 
-fix: ## format, and write the generated files anew
+fix: ## format the code and regenerate the generated files
 	$(CARGO) fmt --all
 	$(call ON_SDK,fmt)
 	$(DEV_BUILD) --bin xtask $(PROGRAMS)
@@ -188,13 +188,13 @@ fix: ## format, and write the generated files anew
 	@if command -v helm >/dev/null; then ./charts/golden.sh; fi
 	@if [ -d $(CONSOLE)/node_modules ]; then npm run --silent fix --prefix $(CONSOLE); fi
 
-docs: ## the manual as a searchable site, in target/docs/book
+docs: ## build the manual as a searchable site in target/docs/book
 	./docs/build.sh $(TARGET)/docs
 
 crds: ## write the CRDs in crds/ and in the chart from the Rust types
 	$(CARGO) xtask crds
 
-images: ## both images, from the release binaries (VERSION=… names another version, and compiles nothing again)
+images: ## build both images from the release binaries (VERSION=… sets another version without recompiling)
 	$(CARGO) build --workspace --release $(PROGRAMS)
 	./images/build.sh $(TARGET)/release/mqtt-broker $(IMAGE_PREFIX)/mqtt-broker:$(VERSION)
 	./images/build.sh $(TARGET)/release/mqtt-operator $(IMAGE_PREFIX)/mqtt-operator:$(VERSION)
@@ -203,19 +203,19 @@ push: images ## push both images to IMAGE_PREFIX
 	docker push $(IMAGE_PREFIX)/mqtt-broker:$(VERSION)
 	docker push $(IMAGE_PREFIX)/mqtt-operator:$(VERSION)
 
-images-multiarch: ## both images for amd64 and arm64, with a bill of materials, in dist/images
+images-multiarch: ## build both images for amd64 and arm64, with an SBOM, into dist/images
 	./images/index.sh $(VERSION)
 
-push-multiarch: ## push those to IMAGE_PREFIX
+push-multiarch: ## push the multi-architecture images to IMAGE_PREFIX
 	./images/index.sh $(VERSION) $(IMAGE_PREFIX)
 
-arm-test: images-multiarch ## carry a message through the arm64 image's broker, under qemu
+arm-test: images-multiarch ## send a message through the arm64 broker under QEMU
 	./e2e/install/arm.sh
 
-chart: ## the packaged Helm chart, with the CRDs, in dist/
+chart: ## package the Helm chart and CRDs into dist/
 	helm package charts/mqtt-operator --version $(VERSION) --app-version $(VERSION) --destination dist
 
-deb: ## the broker's Debian package in dist/, with Cargo.toml's version
+deb: ## build the broker's Debian package into dist/, with the version in Cargo.toml
 	@$(CARGO) deb --version >/dev/null 2>&1 || { echo "make deb needs cargo-deb: cargo install --locked cargo-deb" >&2; exit 1; }
 	$(RELEASE) --bin mqtt-broker
 	./images/has-console.sh $(BIN)/mqtt-broker
@@ -223,5 +223,5 @@ deb: ## the broker's Debian package in dist/, with Cargo.toml's version
 	install -D $(BIN)/mqtt-broker $(TARGET)/deb/release/mqtt-broker
 	CARGO_TARGET_DIR=$(TARGET)/deb $(CARGO) deb --package broker --no-build $(if $(filter %/debug,$(BINARIES)),--fast) --output dist/
 
-clean: ## remove what was built
+clean: ## remove the build output
 	$(CARGO) clean

@@ -1,4 +1,4 @@
-# One control plane and three workers: a broker a node, so that a node can be stopped.
+# One control plane and three workers. Each broker has its own node, so that tests can stop one.
 kind: Cluster
 apiVersion: kind.x-k8s.io/v1alpha4
 name: dunlin

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Renders the chart for each file in charts/golden/*.values.yaml and writes (or, with --check, compares) the result beside it.
-# --check does so with Helm 4 too, where it is on PATH as helm4. The CRDs are left out: crds/ is their golden copy.
+# --check does so with Helm 4 too, where it is on PATH as helm4. The CRDs are omitted: crds/ is their golden copy.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 chart=$here/mqtt-operator

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # A real Kubernetes API server for controller tests: etcd, kube-apiserver and, where it is found, kube-controller-manager, as plain
 # processes on loopback. Looks for them in KUBEBUILDER_ASSETS, then on PATH.
-#   e2e/apiserver.sh available     ends with 0 where the programs are found
-#   e2e/apiserver.sh start DIR     starts them and waits until ready; DIR/kubeconfig is an administrator's
-#   e2e/apiserver.sh stop DIR      ends what was started
+#   e2e/apiserver.sh available     exits with 0 if the binaries are found
+#   e2e/apiserver.sh start DIR     starts them and waits until ready; DIR/kubeconfig has administrator access
+#   e2e/apiserver.sh stop DIR      stops them
 set -euo pipefail
 
 find_program() {
@@ -54,7 +54,7 @@ start() {
 	mkdir -p "$dir"; dir=$(cd "$dir" && pwd); : >"$dir/pids"
 	keys
 	local client peer admission=(); client=$(free_port) peer=$(free_port) api=$(free_port)
-	# What Kubernetes 1.36 has by default.
+	# Enabled by default in Kubernetes 1.36.
 	case $("$(find_program kube-apiserver)" --version) in
 	*v1.3[45].*) admission=(--feature-gates MutatingAdmissionPolicy=true --runtime-config admissionregistration.k8s.io/v1beta1=true) ;;
 	esac

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# `make bench`: the figures of docs/reference/figures.md, on loopback. The broker beside Mosquitto (load, devices that come back, an idle broker), a cluster of three, a million messages that wait, 100,000 filters, logins and $CONTROL, a storm of TLS clients, rules and bridges, schemas, extensions, revocation, a fleet of millions, streams, then the operator.
+# `make bench`: runs the benchmarks in docs/reference/benchmarks.md on loopback.
 #   e2e/bench.sh [compare [ARGUMENTS of `mqtt-bench compare`] | cluster [ARGUMENTS of `mqtt-bench cluster`] | queued [ARGUMENTS of `mqtt-bench queued`] | interest [ARGUMENTS of `mqtt-bench interest`] | identity [ARGUMENTS of `mqtt-bench identity`] | storm [ARGUMENTS of `mqtt-bench storm`] | integrations [ARGUMENTS of `mqtt-bench integrations`] | schemas [ARGUMENTS of `mqtt-bench schemas`] | extensions [ARGUMENTS of `mqtt-bench extensions`] | revocation [ARGUMENTS of `mqtt-bench revocation`] | clients [ARGUMENTS of `mqtt-bench clients`] | fleet [ARGUMENTS of `mqtt-bench fleet`] | streams [ARGUMENTS of `mqtt-bench streams`] | capacity [ARGUMENTS of `mqtt-bench capacity`] | operator [ARGUMENTS of `dunlin-e2e bench`]]
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -19,7 +19,7 @@ revocation() { "$target/release/mqtt-bench" revocation --binaries "$target/relea
 clients() { "$target/release/mqtt-bench" clients --binaries "$target/release" "$@"; }
 fleet() { "$target/release/mqtt-bench" fleet --binaries "$target/release" "$@"; }
 streams() { ./e2e/tools.sh; "$target/release/mqtt-bench" streams --binaries "$target/release" "$@"; }
-# Not a part of `all`: it rewrites the figures that `mqtt-operator plan` is built with, and the capacity guide's table.
+# Not part of `all`: it rewrites the measurements compiled into `mqtt-operator plan`, and the capacity guide's table.
 capacity() { "$target/release/mqtt-bench" capacity --binaries "$target/release" --file operator/core/src/capacity/figures.json "$@" && "${CARGO:-cargo}" build --quiet --workspace --examples --bin xtask && "$target/debug/xtask" crds; }
 operator() { "$target/release/dunlin-e2e" bench --binaries "$target/release" "$@"; }
 case $part in

@@ -22,7 +22,7 @@ check_out() {
 	git archive "$1" | tar -x -C "$tree"
 }
 
-# build_tree PROFILE_DIRECTORY DESTINATION ARGUMENTS_OF_CARGO...: the destination appears with the programs, or not at all.
+# build_tree PROFILE_DIRECTORY DESTINATION ARGUMENTS_OF_CARGO...: builds the binaries and creates DESTINATION atomically.
 build_tree() (
 	profile=$1 destination=$2; shift 2
 	target=${CARGO_TARGET_DIR:-target}; mkdir -p "$target"; target=$(cd "$target" && pwd)

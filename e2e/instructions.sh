@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# `make bench-instructions`: the broker's instructions for a message and a connection, beside those of another commit.
-#   e2e/instructions.sh [COMMIT]   by default the previous version. Its release build is kept in the user's cache folder.
+# `make bench-instructions`: compares instruction counts per message and connection with another commit.
+#   e2e/instructions.sh [COMMIT]   by default the previous version. Its release build is kept in the user's cache directory.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . e2e/commit.sh

@@ -6,8 +6,8 @@
 #   E2E_ONLY=a,b      run only the scenarios whose names contain one of these words (the installation always runs)
 #   E2E_SMOKE=1       run only the smoke scenarios, without the tests of e2e/install
 #   E2E_EDITS=100     how many edits of a rule are timed
-#   BINARIES=FOLDER   programs that are built already, in place of the release build
-#   E2E_OPERATOR=PATH an mqtt-operator that is built already, in place of the release build; kubectl-mqtt lies beside it
+#   BINARIES=DIR      prebuilt binaries to use instead of the release build
+#   E2E_OPERATOR=PATH a prebuilt mqtt-operator, with kubectl-mqtt in the same directory
 #   E2E_ADDONS=CMD    installs the Prometheus operator or its CRDs, or what `make e2e-pki` needs; it gets the kind cluster's name as its last argument
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -42,14 +42,14 @@ image "$operator" "mqtt-operator:$version"
 if [ -z "$smoke" ]; then
 	make --no-print-directory deb BINARIES="$binaries"
 	image "$(command -v s3s-fs)" "s3s-fs:$version"
-	# A broker that starts and never becomes ready: another binary, which does not know a broker's arguments.
+	# A broker image that never becomes ready: it contains another binary, which rejects the broker's arguments.
 	install -D -m 755 "$binaries/dunlin-e2e" "$images/$broken/mqtt-broker"
 	image "$images/$broken/mqtt-broker" "mqtt-broker:$broken"
 fi
 
 cluster=$(sed -n 's/^name: *//p' kind-config.yaml)
 export KUBECONFIG=$target/e2e-kubeconfig
-# What an interrupted run left may not run any more.
+# A cluster left by an interrupted run may no longer work.
 [ "${E2E_KEEP:-0}" = 1 ] || kind delete cluster --name "$cluster"
 [ "${E2E_KEEP:-0}" = 1 ] || trap 'kind delete cluster --name "$cluster"' EXIT
 if ! kind get clusters 2>/dev/null | grep -qx "$cluster"; then

@@ -3,7 +3,7 @@
 # and frames.wasm, the example extension.
 #   e2e/previous.sh [COMMIT]      by default the last tag before this commit, or else the commit in e2e/PREVIOUS
 #   e2e/previous.sh --if-built    builds and fetches nothing, and fails if the binaries are not there
-#   DUNLIN_PREVIOUS_BROKER=PATH   another binary, which is taken as it is
+#   DUNLIN_PREVIOUS_BROKER=PATH   use this binary instead
 set -euo pipefail
 cd "$(dirname "$0")/.."
 if [ -n "${DUNLIN_PREVIOUS_BROKER:-}" ]; then echo "$DUNLIN_PREVIOUS_BROKER"; exit; fi

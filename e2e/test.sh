@@ -3,7 +3,7 @@
 #   SLOW=1                    includes e2e/slow-tests.txt, the simulation, the fuzz targets and mqtt-bench, as CRATE and ONLY do
 #   CRATE=broker-core         builds and runs the tests of this crate only
 #   ONLY="retained will"      runs only tests whose names contain one of these words
-#   DUNLIN_TEST_REQUIRE=all   a test that would be left out fails
+#   DUNLIN_TEST_REQUIRE=all   fails a test whose optional tool is missing
 set -euo pipefail
 cd "$(dirname "$0")/.."
 cargo=${CARGO:-cargo}
@@ -35,7 +35,7 @@ if [ -n "$slow" ] && ./e2e/apiserver.sh available && grep -q '"name":"test_kit"'
 	export DUNLIN_TEST_APISERVER=$api/kubeconfig
 fi
 
-# Tests that run side by side hold more sockets than the usual soft limit of 1,024.
+# Parallel tests open more sockets than the usual soft limit of 1,024.
 ulimit -Sn hard 2>/dev/null || true
 INSTA_WORKSPACE_ROOT=$PWD "$target/debug/run-tests" "$target/tests" "${words[@]}"
 [ -n "$slow" ] || echo "The slow tests were not run: make test SLOW=1 includes them."

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# `make test-tools`: fetches the clients, servers and compilers that come from PyPI, npm and Maven Central, into the user's cache folder.
-# What is there already stays. What lacks its package manager is skipped.
+# `make test-tools`: fetches the clients, servers and compilers that come from PyPI, npm and Maven Central, into the user's cache directory.
+# Skips tools that are already installed or whose package manager is missing.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 wildcards=$PWD/examples/extension-no-wildcards
@@ -8,7 +8,7 @@ tools=${XDG_CACHE_HOME:-$HOME/.cache}/dunlin/tools
 mkdir -p "$tools"
 status=0
 
-# fetch NAME MANAGER RECIPE: runs fetch_NAME in the folder NAME, unless that was made by this recipe.
+# fetch NAME MANAGER RECIPE: runs fetch_NAME in the directory NAME, unless the same recipe already created it.
 fetch() {
 	local folder=$tools/$1
 	[ "$(cat "$folder/recipe" 2>/dev/null)" != "$3" ] || return 0
@@ -36,7 +36,7 @@ fetch_jars() {
 	mvn -q -B dependency:copy-dependencies -DoutputDirectory=.
 }
 
-# grpcio-tools brings protoc and Python's protobuf.
+# grpcio-tools includes protoc and Python's protobuf.
 fetch python python3 $'paho-mqtt>=2.1,<3\ngrpcio-tools>=1.70,<2\navro>=1.12,<2'
 fetch awsiot python3 awsiotsdk==1.31.0
 fetch node npm "$(cat e2e/node/package.json)"

@@ -1,8 +1,8 @@
-# What the run.sh of each example needs. It works in a temporary folder, and leaves nothing behind.
+# Shared by each example's run.sh. Examples run in a temporary directory, which is removed on exit.
 set -euo pipefail
 
 example=$(cd "$(dirname "$0")" && pwd)
-# The first argument is the folder with Dunlin's programs, unless they are on PATH.
+# The first argument is the directory of Dunlin's binaries. The default is to search PATH.
 [ $# = 0 ] || PATH=$(cd "$1" && pwd):$PATH
 work=$(mktemp -d)
 cd "$work"
@@ -41,7 +41,7 @@ free_port() {
 await() {
   local deadline=$((SECONDS + 60))
   until "$@" >await.log 2>&1; do
-    [ $SECONDS -lt $deadline ] || { echo "This did not succeed in time: $*" >&2; exit 1; }
+    [ $SECONDS -lt $deadline ] || { echo "Timed out waiting for: $*" >&2; exit 1; }
     sleep 0.2
   done
 }

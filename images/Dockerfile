@@ -1,4 +1,4 @@
-# Both images from source, for whoever has docker and no Rust toolchain. From the repository's top folder:
+# Builds both images from source, with Docker but no Rust toolchain. From the repository root:
 #   docker build --file images/Dockerfile --target mqtt-broker   --tag registry.example/dunlin/mqtt-broker:0.3.0 .
 #   docker build --file images/Dockerfile --target mqtt-operator --tag registry.example/dunlin/mqtt-operator:0.3.0 .
 # With a Rust toolchain `make images` and `make push` do the same from the release build, without a base image.
@@ -26,7 +26,7 @@ CMD ["run"]
 
 FROM scratch AS mqtt-broker
 COPY --from=build /rootfs/mqtt-broker /
-# The version that the broker reports, where it is not Cargo.toml's: the image's tag and spec.version are the same.
+# Overrides the version that the broker reports. It must match the image tag and spec.version.
 ARG DUNLIN_VERSION
 ENV DUNLIN_VERSION=${DUNLIN_VERSION}
 USER 10001:10001

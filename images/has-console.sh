@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Fails for a broker that holds broker/src/console/missing.html in place of its console. It reads the file, so any architecture will do.
+# Fails if the broker embeds the placeholder page instead of the console. The binary is not run, so any architecture works.
 #   images/has-console.sh BINARY
 set -euo pipefail
 binary=${1:?usage: images/has-console.sh BINARY}

@@ -10,7 +10,7 @@ need buildah buildah
 need jq jq
 
 work=$(mktemp -d)
-# A store of its own leaves the user's images alone.
+# A separate image store keeps the user's images untouched.
 store() { buildah --root "$work/store" --runroot "$work/run" --storage-driver vfs "$@"; }
 trap 'store rmi --all --force >/dev/null 2>&1 || true; rm -rf "$work"' EXIT
 rm -rf dist/images; mkdir -p dist/images

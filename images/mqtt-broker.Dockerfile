@@ -1,4 +1,4 @@
-# The broker and the libraries it is linked with, on nothing else. images/build.sh prepares the folder that is copied, from a
+# Contains only the broker and its shared libraries. images/build.sh prepares the build context from a
 # release build: `make images`, or with a registry of your own `make push IMAGE_PREFIX=registry.example/dunlin`. This file by itself
 # builds nothing; images/Dockerfile does, from source.
 FROM scratch

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Prepares the root folder of an image: the binary, the shared libraries that it names, a CA bundle, a user that is not root.
+# Prepares an image's root file system: the binary, its shared libraries, a CA bundle and a non-root user.
 #   images/rootfs.sh BINARY DIR [CROSS_COMPILER]   the compiler finds the libraries of another architecture
 set -euo pipefail
 binary=${1:?usage: images/rootfs.sh BINARY DIR} root=${2:?usage: images/rootfs.sh BINARY DIR} cross=${3:-}

@@ -1,4 +1,4 @@
-# The S3 server of the restore drill on kind (e2e/kind.sh). It is no part of the product.
+# The S3 server for the restore test on kind (e2e/kind.sh). Not part of the product.
 FROM scratch
 COPY . /
 USER 10001:10001

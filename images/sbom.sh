@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Prints a CycloneDX bill of materials: the crates and npm packages in a package's program, and the system's libraries that come with it.
+# Prints a CycloneDX SBOM: the crates and npm packages in a binary, and the system libraries shipped with it.
 #   images/sbom.sh PACKAGE VERSION RUST_TARGET C_COMPILER
 set -euo pipefail
 package=$1 version=$2 target=$3 compiler=$4
@@ -8,7 +8,7 @@ crates() {
 	"${CARGO:-cargo}" tree --quiet --locked --package "$package" --target "$target" --edges normal,no-proc-macro --prefix none --format '{p}|{l}' |
 		sed -E 's/ \(\*\)$//; s#/# OR #g; s/^([^ ]+) v([^ |]+).*\|/cargo \1 \2 /'
 }
-# What the broker's page is made of, and built with.
+# The console's runtime and build dependencies.
 page() {
 	[ "$package" != broker ] || jq --raw-output '.packages | to_entries[] | select(.key != "" and (.value | .dev or .optional or .devOptional | not))
 		| "npm \(.key | sub(".*node_modules/"; "")) \(.value.version) \(.value.license // "")"' "$(dirname "$0")/../broker/console/package-lock.json"

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# rustdoc for `make check-rustdoc`, which wants only the warnings. Each crate gets an empty folder: in a shared one, every
-# crate writes the search index of all others again, which takes longer than its own pages.
+# A rustdoc wrapper for `make check-rustdoc`, which needs only warnings. Each crate gets an empty output directory, because
+# rewriting a shared search index takes longer than generating the crate's own pages.
 set -euo pipefail
 pages=$(mktemp -d)
 trap 'rm -rf "$pages"' EXIT

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# For `make verify`: what it needs that rustup doesn't bring. A check that can't run is a failure, not a line that scrolls by.
-#   xtask/verify-tools.sh [deny] [helm] [npm] [machete]   ends with 1 where a program is missing; those named are left out
+# Checks that the tools for `make verify` are installed, so that no check is skipped unnoticed.
+#   xtask/verify-tools.sh [deny] [helm] [npm] [machete]   exits with 1 if a tool is missing; skips the listed tools
 #   xtask/verify-tools.sh advisories                      prints "advisories" where cargo-deny has a database of them
 set -euo pipefail
 
@@ -18,9 +18,9 @@ for word in "$@"; do
 done
 missing=0
 need() { # word, program, how to install it
-	case " $left_out " in *" $1 "*) echo "left out, by VERIFY_WITHOUT: $2"; return ;; esac
+	case " $left_out " in *" $1 "*) echo "skipped by VERIFY_WITHOUT: $2"; return ;; esac
 	command -v "$2" >/dev/null && return
-	echo "make verify needs $2: $3 (or leave its checks out: make verify VERIFY_WITHOUT=$1)" >&2
+	echo "make verify needs $2: $3 (or skip its checks: make verify VERIFY_WITHOUT=$1)" >&2
 	missing=1
 }
 left_out=$*

@@ -1,4 +1,4 @@
-# Every push runs the first tier of tests. A tag such as v0.2.0 runs both tiers, and publishes signed images, the chart and the Debian packages.
+# Every push runs the first tier of tests. A tag such as v0.3.0 runs both tiers, and publishes signed images, the chart and the Debian packages.
 name: ci
 on:
   push:
@@ -23,7 +23,7 @@ jobs:
     needs: [check, full]
     strategy:
       matrix:
-        # A package runs on the release that built it, and on newer ones.
+        # A package runs on the distribution release that built it, and on newer releases.
         runner: [ubuntu-22.04, ubuntu-22.04-arm]
     runs-on: ${{ matrix.runner }}
     steps:
@@ -76,4 +76,4 @@ jobs:
       run: |
         mv dist/images/*.cdx.json dist/ && rm -r dist/images
         for file in dist/*; do cosign sign-blob --yes --bundle "$file.sigstore.json" "$file"; done
-        gh release create "$GITHUB_REF_NAME" --verify-tag --notes "See CHANGELOG.md for the steps of an upgrade." dist/*
+        gh release create "$GITHUB_REF_NAME" --verify-tag --notes "See CHANGELOG.md for upgrade steps." dist/*

@@ -12,7 +12,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: ${{ inputs.tier == 'full' && 180 || 90 }}
     steps:
-    # The tests of upgrades build an earlier commit.
+    # The upgrade tests build an earlier commit.
     - uses: actions/checkout@v5
       with: {fetch-depth: 0, persist-credentials: false}
     - uses: mamba-org/setup-micromamba@v2

@@ -1,4 +1,4 @@
-"""A client that connects by SCRAM-SHA-256, proves itself again, and checks the broker's signature.
+"""A client that connects with SCRAM-SHA-256, re-authenticates, and checks the broker's signature.
 
 Written from RFC 5802 and MQTT 5.0 section 4.12 alone; python3's standard library is all it needs.
 Usage: scram_client.py PORT USER PASSWORD; prints what came of it, a line each.
@@ -63,7 +63,7 @@ class Client:
 
     @staticmethod
     def data(body):
-        """Authentication Data among properties of which others are numbers and texts."""
+        """Finds the Authentication Data, skipping numeric and string properties."""
         sizes = {0x11: 4, 0x21: 2, 0x22: 2, 0x27: 4, 0x13: 2, 0x24: 1, 0x25: 1, 0x28: 1, 0x29: 1, 0x2A: 1}
         end, at = body[0] + 1, 1
         found = {}

@@ -35,7 +35,7 @@ metadata:
     helm.sh/chart: "mqtt-operator-0.3.0"
 ---
 # Source: mqtt-operator/templates/admin-api.yaml
-# The operator answers the requests for its own signer, and asks RBAC for the sender's role.
+# The operator signs requests for its own signer, and checks the requester's role through RBAC.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -62,7 +62,7 @@ rules:
     verbs: [create]
 ---
 # Source: mqtt-operator/templates/admin-api.yaml
-# For people, by a ClusterRoleBinding: they may ask for a certificate. This alone gives no role.
+# Bind with a ClusterRoleBinding to let users request a certificate. It grants no admin API role.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -84,7 +84,7 @@ rules:
     verbs: [get]
 ---
 # Source: mqtt-operator/templates/admin-api.yaml
-# For people, by a RoleBinding: the role viewer in the admin API of a namespace's clusters.
+# Bind with a RoleBinding to grant the role viewer in the admin API of a namespace's clusters.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -110,7 +110,7 @@ rules:
     verbs: [get, create]
 ---
 # Source: mqtt-operator/templates/admin-api.yaml
-# For people, by a RoleBinding: the role operator in the admin API of a namespace's clusters.
+# Bind with a RoleBinding to grant the role operator in the admin API of a namespace's clusters.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -139,7 +139,7 @@ rules:
     verbs: [get]
 ---
 # Source: mqtt-operator/templates/admin-api.yaml
-# For people, by a RoleBinding: the role administrator in the admin API of a namespace's clusters.
+# Bind with a RoleBinding to grant the role administrator in the admin API of a namespace's clusters.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -227,16 +227,16 @@ rules:
   - apiGroups: [cert-manager.io] # only for users with an issuerRef
     resources: [certificaterequests]
     verbs: [get, create, delete]
-  - apiGroups: [cert-manager.io] # to say why a certificate is not issued
+  - apiGroups: [cert-manager.io] # to report why a certificate is not issued
     resources: [issuers, clusterissuers]
     verbs: [get]
-  - apiGroups: [rbac.authorization.k8s.io] # what brokers may read, with spec.discovery: kubernetes
+  - apiGroups: [rbac.authorization.k8s.io] # broker permissions for spec.discovery: kubernetes
     resources: [roles, rolebindings]
     verbs: [get, list, watch, create, patch, delete]
-  - apiGroups: [discovery.k8s.io] # used by brokers alone: nobody can give a right that he does not have
+  - apiGroups: [discovery.k8s.io] # only for brokers: RBAC requires the operator to hold a permission that it grants
     resources: [endpointslices]
     verbs: [get, list, watch]
-  - apiGroups: [""] # to say why a StatefulSet creates no pod
+  - apiGroups: [""] # to report why a StatefulSet cannot create a pod
     resources: [events]
     verbs: [list]
   - apiGroups: [events.k8s.io]
@@ -244,7 +244,7 @@ rules:
     verbs: [create, patch]
 ---
 # Source: mqtt-operator/templates/rbac.yaml
-# For people: aggregated into the cluster's own view, edit and admin roles.
+# User-facing roles, aggregated into the default view, edit and admin roles.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -316,7 +316,7 @@ subjects:
   - {kind: ServiceAccount, name: mqtt-operator, namespace: dunlin-system}
 ---
 # Source: mqtt-operator/templates/rbac.yaml
-# Leader election: the Lease lives beside the operator.
+# Leader election uses a Lease in the operator's namespace.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -444,7 +444,7 @@ spec:
   matchConstraints:
     resourceRules:
       - {apiGroups: [mqtt.dunlin.io], apiVersions: ["*"], operations: [CREATE], resources: [mqttusers]}
-  # A user without it is made all the same, and gets it from the operator.
+  # If the policy fails, the user is still created and the operator adds the finalizer.
   failurePolicy: Ignore
   reinvocationPolicy: Never
   mutations:

@@ -67,7 +67,7 @@ data:
     {"datasource":{"type":"prometheus","uid":"${datasource}"},"name":"operator_namespace","query":"label_values(mqtt_operator_leader, namespace)","refresh":2,"regex":"","sort":1,"type":"query"}]},"time":{"from":"now-3h","to":"now"},"title":"Dunlin / Operator","uid":"dunlin-operator"}
 ---
 # Source: mqtt-operator/templates/admin-api.yaml
-# The operator answers the requests for its own signer, and asks RBAC for the sender's role.
+# The operator signs requests for its own signer, and checks the requester's role through RBAC.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -94,7 +94,7 @@ rules:
     verbs: [create]
 ---
 # Source: mqtt-operator/templates/admin-api.yaml
-# For people, by a ClusterRoleBinding: they may ask for a certificate. This alone gives no role.
+# Bind with a ClusterRoleBinding to let users request a certificate. It grants no admin API role.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -116,7 +116,7 @@ rules:
     verbs: [get]
 ---
 # Source: mqtt-operator/templates/admin-api.yaml
-# For people, by a RoleBinding: the role viewer in the admin API of a namespace's clusters.
+# Bind with a RoleBinding to grant the role viewer in the admin API of a namespace's clusters.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -142,7 +142,7 @@ rules:
     verbs: [get, create]
 ---
 # Source: mqtt-operator/templates/admin-api.yaml
-# For people, by a RoleBinding: the role operator in the admin API of a namespace's clusters.
+# Bind with a RoleBinding to grant the role operator in the admin API of a namespace's clusters.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -171,7 +171,7 @@ rules:
     verbs: [get]
 ---
 # Source: mqtt-operator/templates/admin-api.yaml
-# For people, by a RoleBinding: the role administrator in the admin API of a namespace's clusters.
+# Bind with a RoleBinding to grant the role administrator in the admin API of a namespace's clusters.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -259,16 +259,16 @@ rules:
   - apiGroups: [cert-manager.io] # only for users with an issuerRef
     resources: [certificaterequests]
     verbs: [get, create, delete]
-  - apiGroups: [cert-manager.io] # to say why a certificate is not issued
+  - apiGroups: [cert-manager.io] # to report why a certificate is not issued
     resources: [issuers, clusterissuers]
     verbs: [get]
-  - apiGroups: [rbac.authorization.k8s.io] # what brokers may read, with spec.discovery: kubernetes
+  - apiGroups: [rbac.authorization.k8s.io] # broker permissions for spec.discovery: kubernetes
     resources: [roles, rolebindings]
     verbs: [get, list, watch, create, patch, delete]
-  - apiGroups: [discovery.k8s.io] # used by brokers alone: nobody can give a right that he does not have
+  - apiGroups: [discovery.k8s.io] # only for brokers: RBAC requires the operator to hold a permission that it grants
     resources: [endpointslices]
     verbs: [get, list, watch]
-  - apiGroups: [""] # to say why a StatefulSet creates no pod
+  - apiGroups: [""] # to report why a StatefulSet cannot create a pod
     resources: [events]
     verbs: [list]
   - apiGroups: [events.k8s.io]
@@ -276,7 +276,7 @@ rules:
     verbs: [create, patch]
 ---
 # Source: mqtt-operator/templates/rbac.yaml
-# For people: aggregated into the cluster's own view, edit and admin roles.
+# User-facing roles, aggregated into the default view, edit and admin roles.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -348,7 +348,7 @@ subjects:
   - {kind: ServiceAccount, name: mqtt-operator, namespace: dunlin-system}
 ---
 # Source: mqtt-operator/templates/rbac.yaml
-# Leader election: the Lease lives beside the operator.
+# Leader election uses a Lease in the operator's namespace.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -479,7 +479,7 @@ spec:
   matchConstraints:
     resourceRules:
       - {apiGroups: [mqtt.dunlin.io], apiVersions: ["*"], operations: [CREATE], resources: [mqttusers]}
-  # A user without it is made all the same, and gets it from the operator.
+  # If the policy fails, the user is still created and the operator adds the finalizer.
   failurePolicy: Ignore
   reinvocationPolicy: Never
   mutations:

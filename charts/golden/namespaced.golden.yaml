@@ -35,7 +35,7 @@ metadata:
     helm.sh/chart: "mqtt-operator-0.3.0"
 ---
 # Source: mqtt-operator/templates/rbac.yaml
-# For people: aggregated into the cluster's own view, edit and admin roles.
+# User-facing roles, aggregated into the default view, edit and admin roles.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -137,22 +137,22 @@ rules:
   - apiGroups: [cert-manager.io] # only for users with an issuerRef
     resources: [certificaterequests]
     verbs: [get, create, delete]
-  - apiGroups: [cert-manager.io] # to say why a certificate is not issued
+  - apiGroups: [cert-manager.io] # to report why a certificate is not issued
     resources: [issuers, clusterissuers]
     verbs: [get]
-  - apiGroups: [rbac.authorization.k8s.io] # what brokers may read, with spec.discovery: kubernetes
+  - apiGroups: [rbac.authorization.k8s.io] # broker permissions for spec.discovery: kubernetes
     resources: [roles, rolebindings]
     verbs: [get, list, watch, create, patch, delete]
-  - apiGroups: [discovery.k8s.io] # used by brokers alone: nobody can give a right that he does not have
+  - apiGroups: [discovery.k8s.io] # only for brokers: RBAC requires the operator to hold a permission that it grants
     resources: [endpointslices]
     verbs: [get, list, watch]
-  - apiGroups: [""] # to say why a StatefulSet creates no pod
+  - apiGroups: [""] # to report why a StatefulSet cannot create a pod
     resources: [events]
     verbs: [list]
   - apiGroups: [events.k8s.io]
     resources: [events]
     verbs: [create, patch]
-  - apiGroups: [""] # whether this one was deleted: users are let go before this Role goes
+  - apiGroups: [""] # detects namespace deletion, to remove user finalizers before this Role is deleted
     resources: [namespaces]
     verbs: [get]
 ---
@@ -217,27 +217,27 @@ rules:
   - apiGroups: [cert-manager.io] # only for users with an issuerRef
     resources: [certificaterequests]
     verbs: [get, create, delete]
-  - apiGroups: [cert-manager.io] # to say why a certificate is not issued
+  - apiGroups: [cert-manager.io] # to report why a certificate is not issued
     resources: [issuers, clusterissuers]
     verbs: [get]
-  - apiGroups: [rbac.authorization.k8s.io] # what brokers may read, with spec.discovery: kubernetes
+  - apiGroups: [rbac.authorization.k8s.io] # broker permissions for spec.discovery: kubernetes
     resources: [roles, rolebindings]
     verbs: [get, list, watch, create, patch, delete]
-  - apiGroups: [discovery.k8s.io] # used by brokers alone: nobody can give a right that he does not have
+  - apiGroups: [discovery.k8s.io] # only for brokers: RBAC requires the operator to hold a permission that it grants
     resources: [endpointslices]
     verbs: [get, list, watch]
-  - apiGroups: [""] # to say why a StatefulSet creates no pod
+  - apiGroups: [""] # to report why a StatefulSet cannot create a pod
     resources: [events]
     verbs: [list]
   - apiGroups: [events.k8s.io]
     resources: [events]
     verbs: [create, patch]
-  - apiGroups: [""] # whether this one was deleted: users are let go before this Role goes
+  - apiGroups: [""] # detects namespace deletion, to remove user finalizers before this Role is deleted
     resources: [namespaces]
     verbs: [get]
 ---
 # Source: mqtt-operator/templates/rbac.yaml
-# Leader election: the Lease lives beside the operator.
+# Leader election uses a Lease in the operator's namespace.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -401,7 +401,7 @@ spec:
     namespaceSelector:
       matchExpressions:
         - {key: kubernetes.io/metadata.name, operator: In, values: ["iot","plant"]}
-  # A user without it is made all the same, and gets it from the operator.
+  # If the policy fails, the user is still created and the operator adds the finalizer.
   failurePolicy: Ignore
   reinvocationPolicy: Never
   mutations:

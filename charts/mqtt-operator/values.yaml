@@ -1,4 +1,4 @@
-# Each value is explained in README.md beside this file.
+# The chart's README.md describes each value.
 
 # The operator's own image. An empty tag means the chart's appVersion. The brokers' image is spec.image of their MqttCluster.
 image:
@@ -10,21 +10,21 @@ image:
 # Whether this release installs and upgrades the CRDs. They stay when it is uninstalled.
 installCRDs: true
 
-# One of them leads (by a Lease) at any time; the other takes over within seconds when a node is lost.
+# One replica holds the leader Lease. Another takes over within seconds if its node is lost.
 replicas: 2
 
-# Namespaces whose resources the operator looks after. Empty means all of them, by a ClusterRole; with
-# a list, the operator gets a Role in each of these namespaces, which must exist, and nothing elsewhere.
+# Namespaces to watch. If empty, the operator watches all namespaces through a ClusterRole.
+# Otherwise it gets a Role only in the listed namespaces, which must exist.
 watchNamespaces: []
 
 # Whether Kubernetes users get roles in the brokers' admin API by RBAC: true, false, or Auto (unless watchNamespaces is
-# set). The operator then has cluster-wide rights on CertificateSigningRequests and SubjectAccessReviews.
+# set). The operator then has cluster-wide permissions on CertificateSigningRequests and SubjectAccessReviews.
 personalCertificates: Auto
 
-# Whether Kubernetes gives each pod its user and groups, so that operator, brokers and Jobs name none: true, false, or Auto (on OpenShift).
+# Omit user and group IDs from operator, broker and Job pods, so that the platform assigns them: true, false, or Auto (on OpenShift).
 assignedUsers: Auto
 
-# Whether the API server gives an MqttUser its finalizer as it is made, where it knows MutatingAdmissionPolicy (Kubernetes 1.36).
+# Let the API server add the MqttUser finalizer on creation, if it supports MutatingAdmissionPolicy (Kubernetes 1.36).
 finalizerAtCreation: true
 
 log:
@@ -53,7 +53,7 @@ metrics:
   podMonitor: Auto
   alerts: Auto
   dashboards: Auto
-  # Labels of these objects and of every cluster's, such as {release: kube-prometheus-stack}.
+  # Labels for the monitoring objects of the operator and all clusters, such as {release: kube-prometheus-stack}.
   labels: {}
   # The only namespace whose Prometheus may reach the brokers' metrics. Empty means any.
   prometheusNamespace: ""
@@ -61,5 +61,5 @@ metrics:
   runbookUrl: ""
 
 networkPolicy:
-  # Lets in only the probes' and the metrics' port.
+  # Allows ingress only for probes and metrics.
   enabled: true

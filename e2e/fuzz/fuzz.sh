@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# `make fuzz SECONDS=60`: every fuzz target for so long, two at a time. Fails when one does.
-#   SEED=7            other random choices
-#   TARGETS="decode"  only these
+# `make fuzz SECONDS=60`: runs each fuzz target for that time, two in parallel. Fails if any target fails.
+#   SEED=7            the random seed
+#   TARGETS="decode"  the targets to run
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 seconds=${FUZZ_SECONDS:-60} seed=${SEED:-$RANDOM}

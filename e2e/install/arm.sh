@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# `make arm-test`: unpacks the arm64 images of dist/images, and carries a message through that broker under qemu.
+# `make arm-test`: unpacks the arm64 images of dist/images, and sends a message through that broker under qemu.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 . e2e/install/expect.sh
@@ -18,7 +18,7 @@ for name in mqtt-operator mqtt-broker; do
 	mkdir "$work/$name"
 	for layer in $(jq -r '.layers[].digest' "$manifest"); do tar -xf "$(blob "$layer")" -C "$work/$name"; done
 	expect "its bill of materials names rustls" 1 "$(grep -c 'pkg:cargo/rustls@' "$work/$name/usr/share/sbom/$name.cdx.json")"
-	# The program finds no libraries but those of its image.
+	# The binary can load only the libraries in its image.
 	run=(qemu-aarch64 -L "$work/$name" "$work/$name/usr/local/bin/$name")
 	expect "it starts" $name "$("${run[@]}" --version | cut -d ' ' -f 1)"
 done

@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
-# `make install-test`: installs both programs from this repository's last commit by its git URL, into target/installed. Then it runs
-# a cluster in a folder outside the checkout, and sends a message with the commands that the operator prints.
+# `make install-test`: installs the binaries from this repository's last commit by its git URL, into target/installed. Then it runs
+# a cluster in a directory outside the checkout, and sends a message with the commands that the operator prints.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 . e2e/install/expect.sh
 target=${CARGO_TARGET_DIR:-target}; mkdir -p "$target"; target=$(cd "$target" && pwd)
 command -v mosquitto_pub >/dev/null || { echo "make install-test needs mosquitto_pub and mosquitto_sub on PATH" >&2; exit 1; }
 
-# Cargo would take this project's crates of an earlier commit for fresh ones. The libraries stay.
+# Cargo would treat workspace crates from an earlier commit as up to date. Dependencies are kept.
 "${CARGO:-cargo}" clean --quiet --workspace --profile quick --target-dir "$target/installed/build"
 "${CARGO:-cargo}" install --quiet --force --locked --profile quick --root "$target/installed" --target-dir "$target/installed/build" \
 	--git "file://$PWD" --rev "$(git rev-parse HEAD)" operator broker

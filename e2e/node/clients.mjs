@@ -1,7 +1,7 @@
 // Checks of a broker with MQTT.js. Usage: clients.mjs CHECK < settings.json
 //
-// settings: urls (of each transport), ca (file), username, password, module (the folder that MQTT.js is installed in).
-// Each check runs for every transport and version, and ends with 0, or with a sentence on standard error.
+// settings: urls (of each transport), ca (file), username, password, module (the directory that MQTT.js is installed in).
+// Each check runs for every transport and version, and exits with 0 or reports the failure on standard error.
 import {readFileSync} from "node:fs"
 import {createRequire} from "node:module"
 
@@ -65,7 +65,7 @@ class Device {
     return within(new Promise((done, fail) => this.client.subscribe(filter, options, answer(done, fail))), `SUBACK ${filter}`)
   }
 
-  // The error that refuses it; null when it is accepted.
+  // Returns the rejection error, or null on success.
   publish(topic, payload, options = {qos: 1}) {
     return within(new Promise((done) => this.client.publish(topic, payload, options, (error) => done(error ?? null))), `acknowledgement ${topic}`)
   }

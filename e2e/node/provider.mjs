@@ -1,4 +1,4 @@
-// An OpenID Connect provider with new keys at each start. Arguments: port, folder of the certificate.
+// An OpenID Connect provider with new keys at each start. Arguments: port, certificate directory.
 // The query of a token request chooses the token's user, groups, lifetime and algorithm.
 // CONSOLE_REDIRECT_URIS, with spaces between them, adds the client `console`. People log in to it by name.
 // `impostor` has entered olga's address, which is unverified. `unassigned` is refused.

@@ -17,7 +17,7 @@ WITHIN = 15
 
 
 class Device:
-    """One client, with its answers in queues."""
+    """One client, with its responses in queues."""
 
     def __init__(self, client_id, broker=0, version=mqtt.MQTTv5, who="pump", clean=True, expiry=0, will=None):
         v5 = version == mqtt.MQTTv5
@@ -143,7 +143,7 @@ def session_is_kept():
         got = []
         while "4" not in got:
             got.append(control.receive().payload.decode())
-        # QoS 1 repeats a message whose commit meets an election: docs/concepts/durability.md.
+        # QoS 1 repeats a message if a leader election interrupts its commit: docs/concepts/durability.md.
         expect(got == sorted(got) and set(got) == set("01234"), f"{first} -> {second}: {got}")
         control.leave()
         Device(name, broker=second, who="control-room", clean=True).leave()

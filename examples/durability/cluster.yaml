@@ -1,5 +1,5 @@
-# A cluster that acknowledges telemetry at once, and all else when most brokers have it on disk. The first rule whose filter
-# matches decides. Its brokers find each other by the Kubernetes API instead of DNS; the operator gives them the right to.
+# This cluster acknowledges telemetry immediately, and other messages once a quorum has them on disk. The first matching rule
+# applies. Brokers discover peers through the Kubernetes API instead of DNS; the operator grants the RBAC permission.
 apiVersion: mqtt.dunlin.io/v1alpha1
 kind: MqttCluster
 metadata:

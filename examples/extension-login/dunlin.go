@@ -51,7 +51,7 @@ func hostSecret(name string) int32
 //go:wasmimport dunlin http
 func hostHTTP(method, url, headers, body string) int32
 
-// read returns a field, and whether it is there.
+// read returns a field, and whether it is present.
 func read(from field) (string, bool) {
 	length := hostRead(from, nil, 0)
 	if length <= 0 {
@@ -62,25 +62,25 @@ func read(from field) (string, bool) {
 	return unsafe.String(&value[0], length), true
 }
 
-// result returns what the last service gave, or why it failed.
+// result returns the result or error message of the last service call.
 func result() string {
 	value, _ := read(fieldResult)
 	return value
 }
 
-// setting returns "" if there is none of this name.
+// setting returns "" if the setting does not exist.
 func setting(name string) string {
 	hostSetting(name)
 	return result()
 }
 
-// secret returns "" if there is none of this name.
+// secret returns "" if the secret does not exist.
 func secret(name string) string {
 	hostSecret(name)
 	return result()
 }
 
-// get makes an HTTP request. The headers are names and values in turn.
+// get makes an HTTP request. The headers are alternating names and values.
 func get(url string, headers ...string) (status int, body string, err error) {
 	var list []byte
 	for _, item := range headers {
@@ -92,7 +92,7 @@ func get(url string, headers ...string) (status int, body string, err error) {
 	return status, result(), nil
 }
 
-// because gives a verdict its reason.
+// because attaches a reason to a verdict.
 func (v verdict) because(reason string) verdict {
 	write(fieldReason, reason)
 	return v

@@ -1,4 +1,4 @@
-// An extension that lets a client in if an HTTP service accepts its name and password.
+// An extension that authenticates a client's username and password with an HTTP service.
 package main
 
 import (
@@ -30,7 +30,7 @@ func authenticate() verdict {
 	if name == "" || strings.Contains(name, ":") || !hasPassword || hasMethod {
 		return verdictPass
 	}
-	// A request that is too long would be a failure, and failures pause the extension for everybody.
+	// An oversized request would count as a failure, and failures pause the extension for all clients.
 	if len(name)+len(password) > loginBytesMax {
 		return verdictRefuse.because("name and password are too long")
 	}

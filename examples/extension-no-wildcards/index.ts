@@ -1,4 +1,4 @@
-// Refuses subscriptions with a wildcard. docs/reference/extension-abi.md has the numbers.
+// Rejects wildcard subscriptions. docs/reference/extension-abi.md defines the constants.
 
 const PASS = 0;
 const REFUSE = 1;
@@ -16,7 +16,7 @@ declare function hostWrite(field: i32, value: usize, length: i32): void;
 @external("dunlin", "set_number")
 declare function setNumber(number: i32, value: i64): void;
 
-// The ABI has UTF-8, and a string of AssemblyScript has UTF-16. An absent field becomes "".
+// The ABI uses UTF-8, while AssemblyScript strings are UTF-16. A missing field becomes "".
 function read(field: i32): string {
   const bytes = new ArrayBuffer(max(hostRead(field, 0, 0), 0));
   hostRead(field, changetype<usize>(bytes), bytes.byteLength);
@@ -31,7 +31,7 @@ function write(field: i32, text: string): void {
 export function dunlin_abi_1(): void {}
 
 export function dunlin_subscribe(): i32 {
-  // A shared subscription comes with its $share/GROUP/, and a group's name can hold no wildcard.
+  // The filter may start with $share/GROUP/, but a group name cannot contain wildcards.
   const filter = read(FIELD_TOPIC);
   if (!filter.includes("+") && !filter.includes("#")) return PASS;
 

@@ -6,5 +6,5 @@ spec:
   module: {file: module.wasm}
   topics: ["fleet/#"]
   settings: {property: timestamp}
-  # A message without its time is better than none.
+  # If the extension fails, deliver the message without a timestamp.
   onFailure: Continue

@@ -9,7 +9,7 @@ wasm=wasm32-unknown-unknown
 [ -d "$(cd "$example" && rustc --print target-libdir --target $wasm)" ] ||
   { echo "Rust lacks the target for extensions: run rustup target add $wasm" >&2; exit 127; }
 
-# The messages are retained, so that the dashboard can look afterwards.
+# The messages are retained, so that the dashboard can subscribe later.
 report() { printf "$1" | mqtt-operator ctl publish --user sensor-7 --retain plant/sensor-7/raw --file - 2>&1; }
 look() {
   printf 'the dashboard receives '
@@ -18,7 +18,7 @@ look() {
 frame='\x01\x00\xd7\x28\x0c\xe4\x16'
 is_fahrenheit() { report "$frame" && look >seen.log && grep -q fahrenheit seen.log; }
 
-say "The module is built, and tried on a frame"
+say "The module is built, and tested with a frame"
 mkdir manifests
 cp "$example"/*.yaml manifests
 (cd "$example" && cargo build --quiet --locked --release --target $wasm --target-dir "$work/manifests/target")

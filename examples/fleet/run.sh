@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Three brokers with simulated devices, until Ctrl-C. `make example-fleet` runs this.
-# Usage: run.sh [FOLDER-WITH-PROGRAMS [OPTIONS OF `local up`]]. FLEET_STATE names a state folder that stays.
+# Usage: run.sh [BINARY-DIRECTORY [`local up` OPTIONS]]. Set FLEET_STATE to use a persistent state directory.
 state=${FLEET_STATE:+$(realpath -m "$FLEET_STATE")}
 . "$(dirname "$0")/../common.sh"
 

@@ -1,4 +1,4 @@
-# Three brokers, and two pumps that report under their own names.
+# Three brokers, and two pumps that publish under their usernames.
 apiVersion: mqtt.dunlin.io/v1alpha1
 kind: MqttCluster
 metadata: {name: fleet}

@@ -1,4 +1,4 @@
-# run.sh makes the Secret, and puts in the port of its own PostgreSQL.
+# run.sh creates the Secret and substitutes the port of its PostgreSQL server.
 apiVersion: mqtt.dunlin.io/v1alpha1
 kind: MqttSink
 metadata: {name: telemetry-db}
@@ -10,7 +10,7 @@ spec:
     credentialsSecretRef: {name: telemetry-db}
     tls: {mode: Disable}    # only for a server on this machine
 ---
-# A row keeps its ${row_key} when it is delivered again, so the table gets it once.
+# ${row_key} is stable across redeliveries, so each row is inserted once.
 apiVersion: mqtt.dunlin.io/v1alpha1
 kind: MqttRule
 metadata: {name: hot}

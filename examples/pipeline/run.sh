@@ -2,7 +2,7 @@
 # Devices -> three brokers -> a rule -> PostgreSQL. `make example-pipeline` runs this.
 . "$(dirname "$0")/../common.sh"
 
-# Debian keeps the server's programs outside PATH.
+# Debian installs the server binaries outside PATH.
 for folder in /usr/lib/postgresql/*/bin; do PATH=$PATH:$folder; done
 need mqtt-operator "run make example-pipeline"
 for program in initdb postgres psql; do need $program "install PostgreSQL (apt install postgresql)"; done

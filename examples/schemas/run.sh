@@ -5,7 +5,7 @@
 need mqtt-operator "run make example-schemas"
 export DUNLIN_STATE=$work/state
 
-# The messages are retained, so that the dashboard can look afterwards.
+# The messages are retained, so that the dashboard can subscribe later.
 report() { mqtt-operator ctl publish --user pump-1 --retain "devices/pump-1/$1" "${@:2}" 2>&1; }
 look() {
   printf 'the dashboard receives '

@@ -1,4 +1,4 @@
-# JSON. A message that doesn't fit is refused.
+# A JSON Schema. Invalid messages are rejected.
 apiVersion: mqtt.dunlin.io/v1alpha1
 kind: MqttSchema
 metadata: {name: telemetry}

@@ -4,7 +4,7 @@
 #   service = "fleet-peers"
 #   port = 7000
 #
-# in broker.toml. For brokers that the operator runs it makes all this itself, with spec.discovery: kubernetes.
+# in broker.toml. For an MqttCluster with spec.discovery: kubernetes, the operator creates these objects.
 #
 # The Pods need serviceAccountName: fleet-broker. The token that is mounted into them may read the EndpointSlices of this
 # namespace and nothing else.

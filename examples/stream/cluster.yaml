@@ -1,4 +1,4 @@
-# Three brokers that take MQTT and HTTP, both over TLS.
+# Three brokers that accept MQTT and HTTP, both over TLS.
 apiVersion: mqtt.dunlin.io/v1alpha1
 kind: MqttCluster
 metadata: {name: fleet}

@@ -1,4 +1,4 @@
-# The gateway publishes, and may watch live messages. Only the backend may read the past.
+# The gateway may publish and subscribe to live messages. Only the backend may replay the stream.
 apiVersion: mqtt.dunlin.io/v1alpha1
 kind: MqttUser
 metadata: {name: gateway}

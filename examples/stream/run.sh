@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Messages by HTTP into a stream, a replay and a group. `make example-stream` runs this.
+# Publishes over HTTP, replays a stream and uses a consumer group. `make example-stream` runs this.
 . "$(dirname "$0")/../common.sh"
 
 need mqtt-operator "run make example-stream"
@@ -27,25 +27,25 @@ await mqtt-operator local status --wait 20s
 await grep 'web (https)' dunlin.log
 web=$(awk '/web \(https\)/ {print $3; exit}' dunlin.log)
 
-say "The gateway publishes by HTTP while nobody listens. It repeats its second request"
+say "The gateway publishes over HTTP with no subscribers. It repeats its second request"
 post one line/1/temp 21.5
 post two line/1/count 7
 post two line/1/count 7
 post three line/2/temp 63.5
 
-say "The backend comes later, and replays the temperatures"
+say "The backend connects later, and replays the temperatures"
 receive backend 2 '$stream/plant/@first/line/+/temp'
 
-say "The gateway lacks the right Replay"
+say "The gateway lacks the Replay permission"
 receive gateway 1 '$stream/plant/@first/line/#' || true
 
-say "The group billing has three messages to work on"
+say "The consumer group billing has three pending messages"
 mqtt-operator ctl stream list
 billing='$share/billing/$stream/plant/line/#'
 receive backend 3 "$billing"
 await has_no_lag
 
-say "Its next member goes on from there"
+say "Its next member resumes from that position"
 post four line/2/count 8
 receive backend 1 "$billing"
 

@@ -1,4 +1,4 @@
-# Keeps a week of all lines. The group billing has a position before its first member comes.
+# Retains a week of messages from all production lines. The consumer group billing exists before its first member connects.
 apiVersion: mqtt.dunlin.io/v1alpha1
 kind: MqttStream
 metadata: {name: plant}

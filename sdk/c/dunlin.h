@@ -8,7 +8,7 @@
  *
  *   clang --target=wasm32-wasi -mexec-model=reactor -O2 -Wl,--stack-first,--strip-all -o module.wasm module.c
  *
- * Texts are UTF-8 with a length, and end in no NUL. The broker keeps no pointer after a function has returned.
+ * Strings are UTF-8 with a length, and not NUL-terminated. The broker keeps no pointer after a function has returned.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -33,19 +33,19 @@ void dunlin_abi_1(void) {}
   int32_t dunlin_on_##name(void)
 
 enum dunlin_verdict {
-  DUNLIN_VERDICT_PASS = 0,      /* It goes on, with the changes. About a login or a right: no opinion. */
-  DUNLIN_VERDICT_REFUSE = 1,    /* It is refused, with CODE and REASON. */
-  DUNLIN_VERDICT_DISCARD = 2,   /* The message ends here without an error. */
-  DUNLIN_VERDICT_FAIL = 3,      /* The module could not do its work. REASON says why. */
-  DUNLIN_VERDICT_ALLOW = 4,     /* The login or the right is granted. */
+  DUNLIN_VERDICT_PASS = 0,      /* Continue with any changes. In authentication or authorisation: no decision. */
+  DUNLIN_VERDICT_REFUSE = 1,    /* Reject the operation, with CODE and REASON. */
+  DUNLIN_VERDICT_DISCARD = 2,   /* Drop the message without an error. */
+  DUNLIN_VERDICT_FAIL = 3,      /* The hook failed. REASON contains the cause. */
+  DUNLIN_VERDICT_ALLOW = 4,     /* Accept the login or grant the permission. */
   DUNLIN_VERDICT_CHALLENGE = 5, /* The client gets REPLY in an AUTH packet. */
 };
 
-/* A list has a length of four bytes, little-endian, before each item. */
+/* Each list item is prefixed with its length: four bytes, little-endian. */
 enum dunlin_field {
   DUNLIN_FIELD_TOPIC = 0, /* Or the topic filter. */
   DUNLIN_FIELD_PAYLOAD = 1,
-  DUNLIN_FIELD_PROPERTIES = 2, /* The User Properties: a list of names and values in turn. */
+  DUNLIN_FIELD_PROPERTIES = 2, /* The User Properties: a list of alternating names and values. */
   DUNLIN_FIELD_CONTENT_TYPE = 3,
   DUNLIN_FIELD_RESPONSE_TOPIC = 4,
   DUNLIN_FIELD_CORRELATION_DATA = 5,
@@ -57,12 +57,12 @@ enum dunlin_field {
   DUNLIN_FIELD_PASSWORD = 11,    /* Or the Authentication Data. */
   DUNLIN_FIELD_METHOD = 12,
   DUNLIN_FIELD_REPLY = 13,
-  DUNLIN_FIELD_STATE = 14,  /* It comes back at the next step of an exchange. */
+  DUNLIN_FIELD_STATE = 14,  /* Passed back at the next step of an authentication exchange. */
   DUNLIN_FIELD_GROUPS = 15, /* A list. */
   DUNLIN_FIELD_REASON = 16,
   DUNLIN_FIELD_BROKER = 17,
-  DUNLIN_FIELD_RESULT = 18,  /* What the last service gave, or why it failed. */
-  DUNLIN_FIELD_HEADERS = 19, /* Of the last HTTP response: a list of names and values in turn. */
+  DUNLIN_FIELD_RESULT = 18,  /* The result or error message of the last service call. */
+  DUNLIN_FIELD_HEADERS = 19, /* Of the last HTTP response: a list of alternating names and values. */
 };
 
 enum dunlin_number {
@@ -84,7 +84,7 @@ enum dunlin_action { DUNLIN_ACTION_PUBLISH, DUNLIN_ACTION_RECEIVE, DUNLIN_ACTION
 enum dunlin_level { DUNLIN_DEBUG, DUNLIN_INFO, DUNLIN_WARNING, DUNLIN_ERROR };
 
 #define DUNLIN_NONE (-1)   /* A field or a number is absent, or a service found nothing. */
-#define DUNLIN_FAILED (-2) /* A service failed. RESULT says why. */
+#define DUNLIN_FAILED (-2) /* A service failed. RESULT contains the cause. */
 
 /* Pointer and length of a string literal, as two arguments. */
 #define DUNLIN_TEXT(literal) "" literal, sizeof(literal) - 1
@@ -112,7 +112,7 @@ DUNLIN_IMPORT(attribute) int32_t dunlin_attribute(const void *name, size_t name_
 DUNLIN_IMPORT(set_attribute) int32_t dunlin_set_attribute(
     const void *name, size_t name_len, const void *value, size_t value_len);
 DUNLIN_IMPORT(store_get) int32_t dunlin_store_get(const void *key, size_t key_len);
-/* With 0 seconds, the entry has no end. */
+/* With 0 seconds, the entry never expires. */
 DUNLIN_IMPORT(store_set) int32_t dunlin_store_set(
     const void *key, size_t key_len, const void *value, size_t value_len, uint32_t seconds);
 /* RESULT is the sum, as an int64_t. Only a new entry gets the lifetime. */
@@ -120,7 +120,7 @@ DUNLIN_IMPORT(store_add) int32_t dunlin_store_add(
     const void *key, size_t key_len, int64_t amount, uint32_t seconds);
 DUNLIN_IMPORT(store_delete) int32_t dunlin_store_delete(const void *key, size_t key_len);
 DUNLIN_IMPORT(retained) int32_t dunlin_retained(const char *topic, size_t topic_len);
-/* These two take effect when the call has ended without a failure. */
+/* These two functions take effect once the hook returns without failing. */
 DUNLIN_IMPORT(publish) int32_t dunlin_publish(
     const char *topic, size_t topic_len, const void *payload, size_t payload_len,
     const void *properties, size_t properties_len, const char *content_type, size_t content_type_len,
@@ -135,7 +135,7 @@ DUNLIN_IMPORT(random) int32_t dunlin_random(void *to, size_t length);
 /* The length of a field, or DUNLIN_NONE. */
 static inline int32_t dunlin_length(int32_t field) { return dunlin_read(field, NULL, 0); }
 
-/* Reads a field as a C string. Returns NULL if it is absent or doesn't fit, so no text is cut off unnoticed. */
+/* Reads a field as a C string. Returns NULL if it is missing or would be truncated. */
 static inline char *dunlin_read_text(int32_t field, char *to, size_t room) {
   int32_t length = dunlin_read(field, to, room);
   if (length < 0 || (size_t)length >= room) return NULL;

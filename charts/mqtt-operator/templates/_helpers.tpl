@@ -55,7 +55,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | quote }}
 {{- join " " $names -}}
 {{- end -}}
 
-{{/* What the operator may do in the namespaces it watches: nothing that a reconcile does not use. */}}
+{{/* The operator's minimal RBAC permissions in the namespaces that it watches. */}}
 {{- define "mqtt-operator.rules" -}}
 - apiGroups: [mqtt.dunlin.io]
   resources: [mqttclusters, mqttacls, mqttbackups, {{ include "mqtt-operator.declared" "" }}]
@@ -105,16 +105,16 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | quote }}
 - apiGroups: [cert-manager.io] # only for users with an issuerRef
   resources: [certificaterequests]
   verbs: [get, create, delete]
-- apiGroups: [cert-manager.io] # to say why a certificate is not issued
+- apiGroups: [cert-manager.io] # to report why a certificate is not issued
   resources: [issuers, clusterissuers]
   verbs: [get]
-- apiGroups: [rbac.authorization.k8s.io] # what brokers may read, with spec.discovery: kubernetes
+- apiGroups: [rbac.authorization.k8s.io] # broker permissions for spec.discovery: kubernetes
   resources: [roles, rolebindings]
   verbs: [get, list, watch, create, patch, delete]
-- apiGroups: [discovery.k8s.io] # used by brokers alone: nobody can give a right that he does not have
+- apiGroups: [discovery.k8s.io] # only for brokers: RBAC requires the operator to hold a permission that it grants
   resources: [endpointslices]
   verbs: [get, list, watch]
-- apiGroups: [""] # to say why a StatefulSet creates no pod
+- apiGroups: [""] # to report why a StatefulSet cannot create a pod
   resources: [events]
   verbs: [list]
 - apiGroups: [events.k8s.io]

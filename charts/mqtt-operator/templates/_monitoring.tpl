@@ -1,5 +1,5 @@
 {{/* Not empty if the value of `metrics` with this key is true, or is Auto and this kind is installed.
-     Auto makes nothing while podMonitor is false: an alert about an operator that nobody scrapes would always fire.
+     Auto creates nothing while podMonitor is false: an alert about an operator that is not scraped would always fire.
      `helm upgrade --reuse-values` from an older chart lacks some keys. */}}
 {{- define "mqtt-operator.monitors" -}}
 {{- $metrics := .root.Values.metrics | default dict -}}

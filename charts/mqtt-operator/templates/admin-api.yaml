@@ -1,7 +1,7 @@
 {{- if include "mqtt-operator.signs" . }}
 {{- $name := include "mqtt-operator.fullname" . -}}
 {{- $labels := include "mqtt-operator.labels" . -}}
-# The operator answers the requests for its own signer, and asks RBAC for the sender's role.
+# The operator signs requests for its own signer, and checks the requester's role through RBAC.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -31,7 +31,7 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $name
 subjects:
   - {kind: ServiceAccount, name: {{ $name }}, namespace: {{ .Release.Namespace }}}
 ---
-# For people, by a ClusterRoleBinding: they may ask for a certificate. This alone gives no role.
+# Bind with a ClusterRoleBinding to let users request a certificate. It grants no admin API role.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -49,7 +49,7 @@ rules:
     verbs: [get]
 {{- range list "viewer" "operator" "administrator" }}
 ---
-# For people, by a RoleBinding: the role {{ . }} in the admin API of a namespace's clusters.
+# Bind with a RoleBinding to grant the role {{ . }} in the admin API of a namespace's clusters.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

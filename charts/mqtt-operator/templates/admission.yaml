@@ -1,4 +1,4 @@
-{{- /* Where the API server can, it gives MqttUsers their finalizer as they are made: one write less for each. Elsewhere the operator does. */ -}}
+{{- /* If supported, the API server adds the MqttUser finalizer on creation, which saves one write per user. Otherwise the operator adds it. */ -}}
 {{- $group := "admissionregistration.k8s.io" -}}
 {{- $version := "" -}}
 {{- range list "v1beta1" "v1" -}}
@@ -20,7 +20,7 @@ spec:
       matchExpressions:
         - {key: kubernetes.io/metadata.name, operator: In, values: {{ toJson . }}}
     {{- end }}
-  # A user without it is made all the same, and gets it from the operator.
+  # If the policy fails, the user is still created and the operator adds the finalizer.
   failurePolicy: Ignore
   reinvocationPolicy: Never
   mutations:

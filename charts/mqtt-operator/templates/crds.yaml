@@ -1,4 +1,4 @@
-{{- /* The CRDs are templates, because Helm never upgrades a crds/ folder. They outlive the release: deleting a CRD deletes its objects. */}}
+{{- /* The CRDs are templates, because Helm never upgrades a crds/ directory. They outlive the release: deleting a CRD deletes its objects. */}}
 {{- if include "mqtt-operator.installsCRDs" . }}
 {{- $foreign := include "mqtt-operator.foreignCRDs" . | splitList " " }}
 {{- range $path, $_ := .Files.Glob "definitions/*.yaml" }}

@@ -12,7 +12,7 @@ metadata:
   namespace: {{ . }}
   labels: {{- $labels | nindent 4 }}
 rules: {{- $rules | nindent 2 }}
-  - apiGroups: [""] # whether this one was deleted: users are let go before this Role goes
+  - apiGroups: [""] # detects namespace deletion, to remove user finalizers before this Role is deleted
     resources: [namespaces]
     verbs: [get]
 ---
@@ -43,7 +43,7 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $name
 subjects: {{- $subject | nindent 2 }}
 {{- end }}
 ---
-# Leader election: the Lease lives beside the operator.
+# Leader election uses a Lease in the operator's namespace.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -64,7 +64,7 @@ metadata:
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}-leader-election}
 subjects: {{- $subject | nindent 2 }}
 ---
-# For people: aggregated into the cluster's own view, edit and admin roles.
+# User-facing roles, aggregated into the default view, edit and admin roles.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

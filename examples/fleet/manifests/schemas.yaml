@@ -1,4 +1,4 @@
-# Two meters send what doesn't fit. Those messages are delivered with a mark, and kept for review.
+# Two meters send invalid payloads. Those messages are flagged, delivered and kept for review.
 apiVersion: mqtt.dunlin.io/v1alpha1
 kind: MqttSchema
 metadata: {name: meters}

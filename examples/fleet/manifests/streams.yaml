@@ -1,4 +1,4 @@
-# Keeps the fridges' readings. Nobody reads for the group, so its lag grows.
+# Stores the fridge readings. The consumer group has no members, so its lag grows.
 apiVersion: mqtt.dunlin.io/v1alpha1
 kind: MqttStream
 metadata: {name: cold-chain}

@@ -1,4 +1,4 @@
-# The kinds and the lists that the quickstart lacks. Each item leaves out what has a default.
+# Kinds and list fields that the quickstart does not cover. List items omit fields that have defaults.
 apiVersion: mqtt.dunlin.io/v1alpha1
 kind: MqttCluster
 metadata: {name: lists}

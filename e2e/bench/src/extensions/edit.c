@@ -5,7 +5,7 @@
 
 enum { BYTES_MAX = 1024, NODES_MAX = 128 };
 
-/* A value. Texts keep their quotes and escapes. An object or an array has its bracket as its text. */
+/* A JSON value. Strings keep their quotes and escapes. The text of an object or array is its bracket. */
 struct node {
   const char *name, *text;
   size_t name_len, text_len;
@@ -17,7 +17,7 @@ static size_t used;
 static const char *at, *end;
 static char output[BYTES_MAX + 32];
 
-/* The next character that is no white space; 0 at the end. */
+/* Returns the next non-whitespace character, or 0 at the end. */
 static char peek(void) {
   while (at < end && (*at == ' ' || *at == '\n' || *at == '\r' || *at == '\t')) at++;
   return at < end ? *at : 0;
@@ -29,7 +29,7 @@ static int is_in_word(char c) {
   return (c >= '0' && c <= '9') || (c >= 'a' && c <= 'z') || c == '.' || c == '-' || c == '+' || c == 'E';
 }
 
-/* Passes a string, a number, true, false or null. Returns its length, or 0. */
+/* Skips a string, a number, true, false or null. Returns its length, or 0. */
 static size_t scalar(void) {
   const char *start = at, *p = at;
   if (p < end && *p == '"') {
@@ -80,7 +80,7 @@ static char *serialise(char *to, const struct node *node) {
   return to;
 }
 
-/* Writes the edited object to `output`. Returns its length, or 0 if the payload is no object. */
+/* Writes the edited object to `output`. Returns its length, or 0 if the payload is not an object. */
 static size_t edit(const char *payload, size_t len) {
   static struct node site = {"\"site\"", "\"north\"", 6, 7, NULL, NULL};
   if (len == 0 || len > BYTES_MAX) return 0;

@@ -1,4 +1,4 @@
-# Manifests that are refused, each with a part of the sentence that says why.
+# Invalid manifests, each with part of the expected error message.
 # `replaces`, where present, is the object that the manifest is applied over.
 - says: "replicas must be 1, or 3 to 15"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, replicas: 2}}

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Writes certificates.pem again, with an openssl before 3.2. The keys are thrown away.
+# Regenerates certificates.pem and discards the keys. Requires OpenSSL older than 3.2.
 # The line before each certificate has its name. If it is good, the intermediates that it needs follow "needs".
 set -eu
 out=$(cd "$(dirname "$0")" && pwd)/certificates.pem work=$(mktemp -d)

@@ -35,7 +35,7 @@ def avro(name, value, ours):
     from avro import datafile, schema
     from avro.io import BinaryDecoder, BinaryEncoder, DatumReader, DatumWriter
 
-    # Without the logical types their values stay plain, and the fingerprint is another one.
+    # Removing the logical types keeps their values primitive, but changes the fingerprint.
     declared = schema.parse(Path(name).read_text())
     plain = schema.parse(declared.canonical_form)
     for key in "raw", "price", "tag":
